@@ -49,7 +49,7 @@ export class SealedGenerator {
   ): Promise<SealedGenerator> {
     const file = fileURLToPath(new URL('./sealed-load.ts', import.meta.url))
     const env = { ...process.env, [passphraseVariable]: cluster.passphrase }
-    // As docs/coding/connect.md "Write at a high rate" advises.
+    // As docs/reference/schema.md "Write at a high rate" advises.
     const execArgv = [
       '--max-semi-space-size=32',
       '--no-concurrent-array-buffer-sweeping',

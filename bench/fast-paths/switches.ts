@@ -1,4 +1,6 @@
-/** How each fast path of docs/internals/fast-paths.md is switched off, without a switch for it in the product. */
+/**
+ * How each fast path of docs/internals/design.md "Fast paths" is switched off, without a switch for it in the product.
+ */
 import { existsSync } from 'node:fs'
 
 /** A module below `packages/`, and its twin. */

@@ -1,4 +1,4 @@
-/** Nodes that start with a wrong clock (docs/operating/clocks.md). */
+/** Nodes that start with a wrong clock (docs/operating/deploy.md "Clocks"). */
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
 import { connectAs, readProfile } from '@cipherlog/cluster'

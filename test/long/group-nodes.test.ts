@@ -1,6 +1,6 @@
 /**
  * A cluster with many logs gets a node that does not sign for the root log, and a group moves there while a program
- * writes. Real processes, and the commands of docs/operating/many-logs.md.
+ * writes. Real processes, and the commands of docs/operating/members.md "Groups".
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'

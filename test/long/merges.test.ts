@@ -1,4 +1,7 @@
-/** Two groups become one by the command of docs/concepts/many-logs.md, while a program writes and a node is killed. Real processes. */
+/**
+ * Two groups become one by the command of docs/concepts/how-it-works.md "Groups", while a program writes and a node is
+ * killed. Real processes.
+ */
 import { run } from '@cipherlog/cli'
 import { listGroups } from '@cipherlog/operator'
 import { afterEach, expect, test } from 'vitest'

@@ -1,6 +1,7 @@
 /**
  * Two nodes join a cluster whose groups were split before, and all groups move there, one node after the other. A program
- * writes, and in each move a node is killed. Real processes, and the commands of docs/concepts/many-logs.md.
+ * writes, and in each move a node is killed. Real processes, and the commands of docs/concepts/how-it-works.md
+ * "Groups".
  */
 import { existsSync } from 'node:fs'
 import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'

@@ -1,5 +1,5 @@
 /**
- * A cluster that takes writes without end stays within the size that docs/operating/disk-space.md states, if its namespace
+ * A cluster that takes writes without end stays within the size that docs/operating/erasure.md states, if its namespace
  * forgets and old files of the trail move to an archive. Space is counted as the file system does, while nodes are killed.
  */
 import { execFile } from 'node:child_process'

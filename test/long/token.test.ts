@@ -1,6 +1,6 @@
 /**
- * Keys in a token, by the lines of docs/operating/hardware-keys.md, with a real PKCS #11 module: SoftHSM (`apt-get install softhsm2`). The driver
- * is installed as a user would, which compiles it.
+ * Keys in a token, by the lines of docs/operating/keys.md "Keep keys in hardware", with a real PKCS #11 module: SoftHSM
+ * (`apt-get install softhsm2`). The driver is installed as a user would, which compiles it.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { existsSync } from 'node:fs'

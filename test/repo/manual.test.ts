@@ -1,7 +1,9 @@
-/** The manual stays readable: its pages are short, its terms are defined, and its index is complete. */
+/** The manual stays readable: it keeps its budgets, its terms are defined, and its index is complete. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { nodeVersion } from '@cipherlog/server'
 import { describe, expect, test } from 'vitest'
+import { releases } from '../released/releases.ts'
 import { globSync } from '../support/glob.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -14,7 +16,28 @@ const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: root
 /** Generated pages in the folders of `reference` have an index of their own. */
 const pages = find('docs/*.md', 'docs/*/*.md', 'docs/*/*/README.md')
 const guide = find('docs/start.md', 'docs/{concepts,coding,operating}/*.md')
-const pagesForUsers = ['README.md', index, ...guide]
+const upgrade = 'docs/operating/upgrade.md'
+
+/** These pages are generated, or are specifications, and nobody reads them from start to end. */
+const forLookingUp = find(
+  'docs/ERRORS.md',
+  'docs/reference/{agent,commands,configuration,protocol,telemetry,verification,warnings}.md',
+  'docs/reference/{api,formats}/*.md',
+)
+const handWritten = ['README.md', ...find('docs/**/*.md').filter((page) => !forLookingUp.includes(page))]
+const security = find('docs/reference/{threat-model,audit-scope,advisories}.md')
+
+/** In words, which are what `wc -w` counts. The parts may not all use their room, because the whole has less. */
+const budgets: readonly (readonly [part: string, pages: string[], wordsMax: number])[] = [
+  ['what a new user must read', find('README.md', 'docs/start.md', 'docs/concepts/*.md'), 4_500],
+  ['the guide for applications', find('docs/coding/*.md'), 20_000],
+  ['the pages for operators', find('docs/operating/*.md'), 16_500],
+  ['the reference', handWritten.filter((page) => /reference/.test(page) && !security.includes(page)), 14_500],
+  ['the pages on security', security, 15_000],
+  ['the internals', find('docs/internals/*.md'), 12_000],
+  ['the whole manual', handWritten, 80_000],
+  ['the changelog', ['CHANGELOG.md'], 5_000],
+]
 
 /** A label that ends with a colon, such as the "Why:" before a reason, is not a term. */
 function italicsOf(text: string): string[] {
@@ -29,25 +52,36 @@ function termsOf(text: string): Set<string> {
   return new Set(cells.flatMap((cell) => cell.split(', ')))
 }
 
-/** Commit ids, the numbers of past releases, and older rules. */
-const history =
-  /[`(][0-9a-f]{7,8}[`)]|(?<![\w.:-])0\.[12]\.0\b|\brules\s+(?:[1-4]|before)\b|\b(?:under|before)\s+rules\b/gi
+const releaseNames = releases.flatMap(({ name, version }) => [name, version]).filter((name) => name !== nodeVersion)
+const pastRelease = new RegExp(`(?<![\\w.:-])(?:${releaseNames.map(RegExp.escape).join('|')})(?!\\.?\\d)`, 'g')
+const olderRules = /\brules\s+(?:[1-7]|before)\b|\b(?:under|before)\s+rules\b/gi
 
 function mentionsOf(pattern: RegExp, among: readonly string[]): string[] {
   return among.flatMap((page) => (read(page).match(pattern) ?? []).map((words) => `${page}: ${words}`))
 }
 
 describe('the manual', () => {
-  test('tells users of older releases and rules only on the page about upgrades', () => {
-    expect(pagesForUsers.length).toBeGreaterThan(20)
-    const upgrade = 'docs/operating/upgrade.md'
-    const others = pagesForUsers.filter((page) => page !== upgrade)
-    expect(read(upgrade).match(history)).toEqual(expect.arrayContaining(['rules 1', 'before rules']))
-    expect(mentionsOf(history, others)).toEqual([])
+  test.for(budgets)('keeps %s within its budget', ([, among, wordsMax]) => {
+    expect(among).not.toEqual([])
+    expect(mentionsOf(/\S+/g, among).length).toBeLessThanOrEqual(wordsMax)
   })
 
-  test('mentions proving keys only on the pages about circuits and ceremonies', () => {
-    const others = guide.filter((page) => !/\/(circuits|ceremony)\.md$/.test(page))
+  test('names past releases only in the upgrade, the advisories and the formats', () => {
+    const others = find('README.md', 'docs/**/*.md').filter(
+      (page) => !/\/(upgrade.md|advisories.md|formats\/)/.test(page),
+    )
+    expect(read(upgrade).match(pastRelease)).toContain('0.6.0')
+    expect(mentionsOf(pastRelease, others)).toEqual([])
+  })
+
+  test('tells users of older rules only on the page about upgrades', () => {
+    const others = ['README.md', index, ...guide].filter((page) => page !== upgrade)
+    expect(read(upgrade)).toMatch(olderRules)
+    expect(mentionsOf(olderRules, others)).toEqual([])
+  })
+
+  test('mentions proving keys only on the page about circuits', () => {
+    const others = guide.filter((page) => !page.endsWith('/circuits.md'))
     expect(mentionsOf(/(?:proving|development)\s+key|ceremon/gi, others)).toEqual([])
   })
 

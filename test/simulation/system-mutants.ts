@@ -13,7 +13,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'stream-stays-on-faulty-node',
     about: 'a replica that cannot follow its log keeps its streams open and silent',
-    source: 'docs/coding/watch.md: a watch continues with another replica',
+    source: 'docs/coding/changes.md: a watch continues with another replica',
     patches: [
       {
         file: pipeline('read/log-tip'),
@@ -28,7 +28,7 @@ export const systemMutants: readonly Mutant[] = [
   {
     name: 'interim-signed-before-sync',
     about: 'a replica sends its signature for an interim checkpoint while the head is still being written',
-    source: 'docs/internals/checkpoints.md "Invariants": after a crash it could sign another root for that size',
+    source: 'docs/internals/design.md "Interim checkpoints": after a crash it could sign another root for that size',
     patches: [
       {
         file: pipeline('interim/interim-signer'),

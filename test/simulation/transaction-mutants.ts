@@ -13,7 +13,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'locks-are-ignored',
     about: 'a command uses a key that a transaction has locked',
-    source: 'docs/internals/transactions.md "Locks"',
+    source: 'docs/internals/design.md "Locks"',
     patches: [
       {
         file: ledger('transactions/prepare'),
@@ -29,7 +29,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'hand-over-with-locks',
     about: 'a group is split or merged while it holds locks',
-    source: 'docs/internals/transactions.md "Locks"',
+    source: 'docs/internals/design.md "Locks"',
     patches: [
       { file: ledger('plan/order-answer'), find: "checkNoLocks(context, 'The hand-over')", replace: ';' },
       { file: pipeline('root/root-sync'), find: "=== 'move' || locks.size === 0)", replace: "=== 'move' || true)" },
@@ -42,7 +42,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'commit-after-key-event',
     about: 'the root log commits a transaction whose locks a key event has ended',
-    source: 'docs/internals/transactions.md "Deciding"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -58,7 +58,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'commit-after-deadline',
     about: 'the root log commits a transaction whose locks have ended at its deadline',
-    source: 'docs/internals/transactions.md "Deciding"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -74,7 +74,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'decisions-are-forgotten',
     about: 'the root log decides a transaction again if its request is sent again',
-    source: 'docs/internals/transactions.md "Deciding"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: ledger('transactions/decide'),
@@ -90,7 +90,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'idle-root-keeps-locks',
     about: 'a group does not make an idle root log grow, so the locks of a dead client stay',
-    source: 'docs/internals/transactions.md "Learning"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: pipeline('transactions/unlocker'),
@@ -106,7 +106,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'second-leaf-uses-session',
     about: 'a committed bundle passes the session check again, and counts as a repeat',
-    source: 'docs/internals/transactions.md "Applying"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: ledger('plan/bundle'),
@@ -124,7 +124,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'locks-wait-for-a-batch',
     about: 'a leader looks at its locks only when a batch closes, so an idle group keeps them',
-    source: 'docs/internals/transactions.md "Applying"',
+    source: 'docs/internals/design.md "Deciding and applying"',
     patches: [
       {
         file: pipeline('group-member'),
@@ -140,7 +140,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'reads-ignore-locks',
     about: 'a read of a key does not wait for a commit that has been acknowledged',
-    source: 'docs/internals/transactions.md "Reading"',
+    source: 'docs/internals/design.md "Reads and the order of appends"',
     patches: [
       {
         file: pipeline('transactions/lock-waits'),
@@ -155,7 +155,7 @@ export const transactionMutants: readonly Mutant[] = [
   {
     name: 'pages-ignore-locks',
     about: 'a page does not wait for the locks in its range',
-    source: 'docs/internals/transactions.md "Reading"',
+    source: 'docs/internals/design.md "Reads and the order of appends"',
     patches: [
       {
         file: pipeline('transactions/lock-waits'),

@@ -305,7 +305,10 @@ const trustMutants: readonly UnitMutant[] = [
 const interims = 'pipeline/interim/interims'
 const signer = 'pipeline/interim/interim-signer'
 
-/** In the order of the invariants in docs/internals/checkpoints.md. The simulator catches the first too. */
+/**
+ * In the order of the invariants in docs/internals/design.md "Interim checkpoints". The simulator catches the first
+ * too.
+ */
 const interimMutants: readonly UnitMutant[] = [
   server(
     'interim-head-is-not-awaited',

@@ -1,6 +1,6 @@
 /**
- * The bodies that a request for leaves asks for (docs/reference/signed-reads.md). A filter never removes a leaf or a head, and grants
- * nothing, so a reader's signature does not cover it.
+ * The bodies that a request for leaves asks for (docs/reference/http.md "Signed reads"). A filter never removes a leaf
+ * or a head, and grants nothing, so a reader's signature does not cover it.
  *
  * Invariant: an omitted body takes no bytes of an answer. A withheld one, which may be erased, is replaced by zeros.
  */

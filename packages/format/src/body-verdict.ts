@@ -1,5 +1,6 @@
 /**
- * What the log says about the body of a command (docs/internals/trail-repair.md). `judgeBody` of the registry decides it.
+ * What the log says about the body of a command (docs/internals/design.md "Repair of trails"). `judgeBody` of the
+ * registry decides it.
  */
 
 /**

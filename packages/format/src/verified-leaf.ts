@@ -1,6 +1,6 @@
 /**
- * The one reader of stored leaves (docs/internals/trail-repair.md). The tree names the record, the record names the signed bytes,
- * and their heads name the bodies.
+ * The one reader of stored leaves (docs/internals/design.md "Repair of trails"). The tree names the record, the record
+ * names the signed bytes, and their heads name the bodies.
  *
  * Invariant: the reader says what the bytes are, and never why. Only `judgeBody` of the registry can excuse zeros.
  */

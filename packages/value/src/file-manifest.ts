@@ -1,4 +1,7 @@
-/** The manifest of a file, and the partitions of its records (docs/internals/files.md). Any writer of the namespace can write it. */
+/**
+ * The manifest of a file, and the partitions of its records (docs/internals/design.md "Files"). Any writer of the
+ * namespace can write it.
+ */
 import type { Value } from './content.ts'
 
 /** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */

@@ -1,4 +1,4 @@
-/** Retention while nobody writes (docs/reference/retention.md). */
+/** Retention while nobody writes (docs/operating/erasure.md "Set retention"). */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { eventually, sleep } from '../world/sleep.ts'

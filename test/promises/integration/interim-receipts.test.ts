@@ -1,4 +1,7 @@
-/** A receipt comes before the files of its leaf (docs/internals/checkpoints.md). Whatever a program does next must find that leaf. */
+/**
+ * A receipt comes before the files of its leaf (docs/internals/design.md "Interim checkpoints"). Whatever a program
+ * does next must find that leaf.
+ */
 import { cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { auditTrail, trailDirectory } from '@cipherlog/audit/node'

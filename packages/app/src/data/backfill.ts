@@ -1,5 +1,5 @@
 /**
- * Rewrites the records of a namespace in their new form, while others write (docs/reference/deployments.md).
+ * Rewrites the records of a namespace in their new form, while others write (docs/coding/migrations.md).
  *
  * Invariant: each rewrite reads again and writes under a condition. So it loses no other write, and brings no
  * erased record back. No progress is stored, because the records show what is left.

@@ -1,4 +1,4 @@
-/** Compares the stored records with a schema (docs/reference/deployments.md). It writes nothing, and it is no lock. */
+/** Compares the stored records with a schema (docs/coding/migrations.md). It writes nothing, and it is no lock. */
 import type { CallOptions, Cipherlog, Value, WatchEntry } from '@cipherlog/client'
 import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } from '@cipherlog/client/stored-data'
 import { errorCode } from '@cipherlog/core'

@@ -1,5 +1,5 @@
 /**
- * Orders the steps of a plan, and divides them between the phases of a deployment (docs/reference/deployments.md).
+ * Orders the steps of a plan, and divides them between the phases of a deployment (docs/coding/migrations.md).
  *
  * Invariant: a step that stored data can fail comes before any removal, so that the previous version can still start after such a
  * failure. The exception is a pattern that covers a new namespace: it ends first, or its client would get the key.

@@ -1,6 +1,6 @@
 /**
- * The logs in a node's mirror (docs/operating/mirror.md). Its index holds the checkpoints of one moment, so the root log and the
- * groups fit together although the node keeps writing.
+ * The logs in a node's mirror (docs/operating/audit.md "Mirror the trail to a bucket"). Its index holds the checkpoints
+ * of one moment, so the root log and the groups fit together although the node keeps writing.
  *
  * The index is trusted no more than the files: the audit verifies each checkpoint, and reports each group that is missing.
  */

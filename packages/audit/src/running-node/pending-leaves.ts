@@ -1,6 +1,7 @@
 /**
- * A running node signs a receipt's leaf shortly before it publishes that leaf (docs/internals/checkpoints.md). An audit of its
- * folder waits for the files, so that it covers every receipt that was given before it began.
+ * A running node signs a receipt's leaf shortly before it publishes that leaf (docs/internals/design.md "Interim
+ * checkpoints"). An audit of its folder waits for the files, so that it covers every receipt that was given before it
+ * began.
  *
  * Nothing here is trusted: the files that it reads decide only when the audit starts.
  */

@@ -1,5 +1,6 @@
 /**
- * The field indexes of a handle (docs/internals/indexes.md). The module is loaded when a handle first meets an index.
+ * The field indexes of a handle (docs/internals/design.md "Field indexes"). The module is loaded when a handle first
+ * meets an index.
  */
 import type { Value } from '@cipherlog/value/content'
 import type { NameScope } from '../keys/names.ts'

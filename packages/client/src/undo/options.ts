@@ -1,4 +1,4 @@
-/** The options and the results of `log.undo` (docs/operating/undo.md). */
+/** The options and the results of `log.undo` (docs/operating/restore.md "Undo a bad import"). */
 import { CipherlogError, counted } from '@cipherlog/core'
 import { checkArgument, checkOptions, type OptionKinds } from '@cipherlog/value/arguments'
 import { attributionKinds, type Attribution } from '@cipherlog/value/attribution'

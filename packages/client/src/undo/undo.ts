@@ -1,5 +1,6 @@
 /**
- * `log.undo`: gives the names that were written in a period their earlier values (docs/operating/undo.md).
+ * `log.undo`: gives the names that were written in a period their earlier values (docs/operating/restore.md "Undo a bad
+ * import").
  *
  * Invariants: every name is checked before the first write, and each write has the condition that its name is unchanged since. The
  * call keeps no state. A name that is as it was counts as done, so a repetition continues an interrupted call.

@@ -1,7 +1,7 @@
 /**
- * Keeps the writes of a connection from changing a subject or an expiry by omission (docs/reference/erasure.md). A schema declares them
- * for a namespace. The log rejects a put that drops one. Where it cannot, under older rules or for a value under an earlier name key,
- * the connection refuses a put that drops what it has read.
+ * Keeps the writes of a connection from changing a subject or an expiry by omission (docs/coding/erasure.md). A schema
+ * declares them for a namespace. The log rejects a put that drops one. Where it cannot, under older rules or for a
+ * value under an earlier name key, the connection refuses a put that drops what it has read.
  *
  * Invariant: an option of the caller wins over a declaration, and so does null.
  */

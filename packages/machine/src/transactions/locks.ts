@@ -1,7 +1,7 @@
 /**
  * The locks of a group: the bundles that are prepared for transactions, and the keys that they hold
- * (docs/internals/transactions.md). The state has each bundle with its bodies, so a snapshot carries everything that a
- * later leader needs to apply it.
+ * (docs/internals/design.md "Transactions across groups"). The state has each bundle with its bodies, so a snapshot
+ * carries everything that a later leader needs to apply it.
  *
  * Invariants: all holders of a key have the same mode, and a write lock has one holder. The maps in memory equal the state.
  */

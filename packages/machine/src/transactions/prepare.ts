@@ -1,6 +1,7 @@
 /**
  * The first leaf of a transaction's part in a group. The part is an atomic bundle with a descriptor. If all its commands
- * would be applied, it changes no value, and locks their keys instead (docs/internals/transactions.md).
+ * would be applied, it changes no value, and locks their keys instead (docs/internals/design.md "Transactions across
+ * groups").
  */
 import { DecodeError, equalBytes, RefusedError } from '@cipherlog/core'
 import {

@@ -1,5 +1,5 @@
 /**
- * Fills a recovery kit, puts it on the log, and checks it (docs/operating/recovery-kit.md).
+ * Fills a recovery kit, puts it on the log, and checks it (docs/operating/backup.md "Make a recovery kit").
  *
  * Invariants: the kit is saved before an event says that it holds something. It holds copies of operator keys and no new
  * one, so nobody gains a vote.

@@ -1,5 +1,6 @@
 /**
- * Finds the recovery kits of a cluster on its log, and what they cannot open (docs/operating/recovery-kit.md).
+ * Finds the recovery kits of a cluster on its log, and what they cannot open (docs/operating/backup.md "Make a recovery
+ * kit").
  *
  * Invariant: a kit joins a version only if its file holds the secrets of that version and of all needed ones before it.
  */

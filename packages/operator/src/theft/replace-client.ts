@@ -1,5 +1,5 @@
 /**
- * Replaces a client's secret, as a routine (docs/reference/schema.md "Replace a secret") or after a theft
+ * Replaces a client's secret, as a routine (docs/coding/production.md "5. Replace a secret") or after a theft
  * (docs/operating/disasters.md "A secret or a keyring is stolen").
  *
  * Invariants: after a theft the revocation is the first event, and no later failure keeps another key from being replaced. A routine

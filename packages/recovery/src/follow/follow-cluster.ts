@@ -1,4 +1,4 @@
-/** The loop of `cipherlog backup --follow` (docs/operating/continuous-backup.md). */
+/** The loop of `cipherlog backup --follow` (docs/operating/backup.md "Back up continuously"). */
 import { join } from 'node:path'
 import { createFolder } from '@cipherlog/common/files'
 import { BoundedCache, CipherlogError, equalBytes, errorCode, sleep, systemClock } from '@cipherlog/core'

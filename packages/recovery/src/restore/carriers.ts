@@ -1,7 +1,7 @@
 /**
- * Chooses the leaves that carry the erasures which the restore of a cluster repeats (docs/internals/repeated-erasures.md).
- * The list in the group start is part of every later receipt. A `settle` leaf is not, but it gives its log a tail, which no
- * witness has signed.
+ * Chooses the leaves that carry the erasures which the restore of a cluster repeats (docs/internals/design.md "Repeated
+ * erasures"). The list in the group start is part of every later receipt. A `settle` leaf is not, but it gives its log
+ * a tail, which no witness has signed.
  *
  * Invariant: every repeat gets a carrier, or the restore is refused.
  */

@@ -1,4 +1,7 @@
-/** Decides which erasures of a list a running cluster lacks, by the rule of a restore (docs/internals/repeated-erasures.md). */
+/**
+ * Decides which erasures of a list a running cluster lacks, by the rule of a restore (docs/internals/design.md
+ * "Repeated erasures").
+ */
 import { existsSync } from 'node:fs'
 import { describeCopy, planRepeats, targetOf, type Copy, type Erasure } from '../rescued-logs/index.ts'
 import { Cipherlog } from '@cipherlog/client'

@@ -1,4 +1,4 @@
-/** Finds the indexes whose keys somebody other than the readers may know (docs/internals/indexes.md "Trust"). */
+/** Finds the indexes whose keys somebody other than the readers may know (docs/internals/design.md "Field indexes"). */
 import { inheritedCountOf } from '@cipherlog/format/indexes'
 import type { Registry } from '../registry.ts'
 import { versionsOfFormerReaders } from './former-readers.ts'

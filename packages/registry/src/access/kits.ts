@@ -1,5 +1,5 @@
 /**
- * What the log records of recovery kits (docs/operating/recovery-kit.md).
+ * What the log records of recovery kits (docs/operating/backup.md "Make a recovery kit").
  *
  * A kit is a client with reader keys. Its grants of the operation `recovery-kit`, which allow nothing, record what its file holds:
  * `recovery-kit/operator/KEY` an operator key, and `recovery-kit/keyset/ID/N` the versions of a keyset up to N.

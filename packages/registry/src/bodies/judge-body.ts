@@ -1,6 +1,6 @@
 /**
- * The one function that decides whether a copy of a trail may lack a body (docs/internals/trail-repair.md). Nodes, backups,
- * restores and audits only collect the facts.
+ * The one function that decides whether a copy of a trail may lack a body (docs/internals/design.md "Repair of
+ * trails"). Nodes, backups, restores and audits only collect the facts.
  *
  * Invariant: the judge never sees the bytes. Zeros look the same whether a body was erased, dropped or lost, so they are no fact.
  */

@@ -1,7 +1,7 @@
 /**
- * A node that runs only while programs use it (docs/reference/local-node.md). Each user holds a connection to a port of the
- * loopback interface, which the system closes when the user ends, however it ends. A Unix socket would limit the length of the
- * folder's path, and Windows has none.
+ * A node that runs only while programs use it (docs/reference/schema.md "The local node"). Each user holds a connection
+ * to a port of the loopback interface, which the system closes when the user ends, however it ends. A Unix socket would
+ * limit the length of the folder's path, and Windows has none.
  *
  * Invariant: the node reads nothing from these connections, and greets none after it has decided to stop.
  */

@@ -1,7 +1,8 @@
 /**
- * The time of the cluster: the lower median of the voters' clocks (docs/internals/wall-clocks.md). Log time stands still while
- * nobody writes, so a read needs a clock to see that a value or a grant has expired. That must not be the clock of one host.
- * Nor may the clocks of a group or of a quorum decide log time, because most of them can be a minority of the cluster.
+ * The time of the cluster: the lower median of the voters' clocks (docs/internals/design.md "Log time and cluster
+ * time"). Log time stands still while nobody writes, so a read needs a clock to see that a value or a grant has
+ * expired. That must not be the clock of one host. Nor may the clocks of a group or of a quorum decide log time,
+ * because most of them can be a minority of the cluster.
  *
  * Invariant: a minority of wrong or lying clocks cannot move the time further than {@link errorMsMax} outside the correct ones.
  */

@@ -1,6 +1,6 @@
 /**
  * Follows the values of a query through its aliases, subqueries, common tables and views, with SQLite's rules for names
- * (docs/internals/sql-parameters.md).
+ * (docs/internals/design.md "SQL views").
  *
  * Invariant: every construct in which SQLite compares values is reported to comparisons.ts or compounds.ts.
  */

@@ -1,6 +1,7 @@
 /**
- * Turns queries into statements that compare times as instants (docs/internals/sql-parameters.md). A planner holds for one schema.
- * Planning costs more than a lookup in an index, so a plan is kept, and serves again while its assumptions hold.
+ * Turns queries into statements that compare times as instants (docs/internals/design.md "SQL views"). A planner holds
+ * for one schema. Planning costs more than a lookup in an index, so a plan is kept, and serves again while its
+ * assumptions hold.
  */
 import type { StatementSync } from 'node:sqlite'
 import { isBytes } from '@cipherlog/value/realm'

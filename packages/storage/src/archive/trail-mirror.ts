@@ -1,5 +1,5 @@
 /**
- * Copies the public files of trails to a bucket, for auditors (docs/operating/mirror.md).
+ * Copies the public files of trails to a bucket, for auditors (docs/operating/audit.md "Mirror the trail to a bucket").
  *
  * Invariants: a checkpoint is written after all files that it covers, and the index after all checkpoints that it lists. No body is
  * ever written, so an erasure need not reach the bucket. A location has one writer.

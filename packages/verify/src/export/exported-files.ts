@@ -1,4 +1,4 @@
-/** Joins the files in an export from their manifests and parts (docs/internals/files.md). */
+/** Joins the files in an export from their manifests and parts (docs/internals/design.md "Files"). */
 import { toHex } from '@cipherlog/core'
 import { sha256Stream } from '@cipherlog/crypto/hash'
 import type { Value } from '@cipherlog/value/content'

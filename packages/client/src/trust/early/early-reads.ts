@@ -1,5 +1,5 @@
 /**
- * The early reads of one handle, in all its logs (docs/coding/values.md "Read a new value before its checkpoint").
+ * The early reads of one handle, in all its logs (docs/reference/threat-model.md).
  *
  * Invariants: no leaf is accepted early if the trust policy requires witnesses. Once a checkpoint has contradicted a quorum, the
  * handle reads no further value.

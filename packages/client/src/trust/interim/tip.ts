@@ -1,6 +1,6 @@
 /**
- * The newest checkpoint that a client has verified, which may be an interim one (docs/internals/checkpoints.md). The trusted
- * head stays at a batch record, because session openings and key events name it.
+ * The newest checkpoint that a client has verified, which may be an interim one (docs/internals/design.md "Interim
+ * checkpoints"). The trusted head stays at a batch record, because session openings and key events name it.
  *
  * Invariant: head and tip are of one tree, and every accepted checkpoint is part of the larger one's tree.
  */

@@ -1,4 +1,7 @@
-/** A file is stored as its parts, a manifest and often a lease (docs/internals/files.md). To withhold it means to withhold them all. */
+/**
+ * A file is stored as its parts, a manifest and often a lease (docs/internals/design.md "Files"). To withhold it means
+ * to withhold them all.
+ */
 import { PolicyError } from '@cipherlog/core'
 import { partsPrefix } from '@cipherlog/verify/export/write-lines'
 import type { StoredEntry } from '../log-entry.ts'

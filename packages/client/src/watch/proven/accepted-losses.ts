@@ -1,5 +1,6 @@
 /**
- * The positions at which a proven reader continues without a value (docs/reference/lost-values.md).
+ * The positions at which a proven reader continues without a value (docs/operating/disasters.md "A value is lost on all
+ * nodes").
  *
  * Invariant: the positions come from the reader's user. The log does not record a loss, so a replica that could declare one
  * could hide any value.

@@ -1,5 +1,5 @@
 /**
- * Lets the load of a view skip the leaves of other namespaces (docs/internals/proven-streams.md "Listed leaves"). A quorum of
+ * Lets the load of a view skip the leaves of other namespaces (docs/internals/design.md "Proven streams"). A quorum of
  * members lists the leaves that it needs, and each of those is proven.
  *
  * Invariant: a leaf is skipped only if every member of a quorum has searched it and has not listed it.

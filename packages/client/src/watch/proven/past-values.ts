@@ -1,6 +1,6 @@
 /**
- * Lists a `kv` namespace as it was at a time (docs/operating/undo.md). One pass over the proven heads chooses the puts, and a
- * second pass opens them.
+ * Lists a `kv` namespace as it was at a time (docs/operating/restore.md "Undo a bad import"). One pass over the proven
+ * heads chooses the puts, and a second pass opens them.
  *
  * Invariant: each chosen put is yielded, or reported as missing, or known to have been replaced or erased before the time.
  */

@@ -1,6 +1,6 @@
 /**
  * Lets the endless proven streams of a connection share one request for a log, so that each head is fetched and proven once
- * (docs/internals/proven-streams.md "One stream for a connection").
+ * (docs/internals/design.md "Proven streams").
  *
  * Invariants: a subscriber gets every wanted leaf from its first one on, in order, until it is dropped. It reads all other leaves
  * alone. The shared stream waits only while every subscriber has a backlog, and no backlog exceeds its bound by more than a leaf.

@@ -1,6 +1,6 @@
 /**
- * Gets the verdicts on bodies for the reads, repairs and backfills of a node (docs/internals/trail-repair.md "The judge"). It asks
- * the ledgers here, and the members of the logs that run elsewhere.
+ * Gets the verdicts on bodies for the reads, repairs and backfills of a node (docs/internals/design.md "The judge"). It
+ * asks the ledgers here, and the members of the logs that run elsewhere.
  *
  * Invariant: a body is called required only by a ledger that has passed a read barrier since the question was asked.
  */

@@ -1,7 +1,7 @@
 /**
- * Finds the nodes outside a group that may still have files of it (docs/internals/erasure-holders.md). A node that was down
- * when its group moved away, or when its move was declined, keeps them, and learns of no erasure. No state lists all such nodes,
- * so a group that has had a move asks every other node.
+ * Finds the nodes outside a group that may still have files of it (docs/internals/design.md "Which nodes an erasure
+ * waits for"). A node that was down when its group moved away, or when its move was declined, keeps them, and learns of
+ * no erasure. No state lists all such nodes, so a group that has had a move asks every other node.
  *
  * Invariant: a node counts as clear only by an answer to a question from after its last part in the group.
  */

@@ -1,6 +1,7 @@
 /**
  * Signs trees whose files are not written yet, and joins the replicas' signatures to interim checkpoints
- * (docs/internals/checkpoints.md). The publisher never sees them, so none of them reaches a file or a witness.
+ * (docs/internals/design.md "Interim checkpoints"). The publisher never sees them, so none of them reaches a file or a
+ * witness.
  *
  * Invariants:
  * - Size and root are durable before a signature exists, and the sizes never decrease.

@@ -1,5 +1,5 @@
 /**
- * Keeps a read of an ended log from serving what later groups have erased in it (docs/operating/erasure.md "Limits").
+ * Keeps a read of an ended log from serving what later groups have erased in it (docs/operating/erasure.md).
  * The group that has a key now may run on other nodes, or its follower here may not have applied an acknowledged erasure.
  */
 import type { WatchedLeaf } from '@cipherlog/api'

@@ -1,6 +1,6 @@
 /**
- * Drops expired bodies from the trails of ended logs where their owner runs on other nodes (docs/reference/retention.md). Every
- * node has the root log, so it has values of groups that it is no member of.
+ * Drops expired bodies from the trails of ended logs where their owner runs on other nodes (docs/operating/erasure.md
+ * "Set retention"). Every node has the root log, so it has values of groups that it is no member of.
  *
  * Invariant: a body is dropped only if the judge calls it expired, which takes a quorum of a group that runs elsewhere.
  */

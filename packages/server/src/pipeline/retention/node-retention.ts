@@ -1,6 +1,7 @@
 /**
- * Retention in all logs of a node (docs/reference/retention.md). It runs their sweeps, gives a quiet log the entry that its sweeps
- * wait for, and removes the copies of dropped bodies from snapshots and from the write-ahead log.
+ * Retention in all logs of a node (docs/operating/erasure.md "Set retention"). It runs their sweeps, gives a quiet log
+ * the entry that its sweeps wait for, and removes the copies of dropped bodies from snapshots and from the write-ahead
+ * log.
  *
  * Snapshots must have the same bytes on all replicas, so each has zeros for the bodies whose retention ended at least an hour before it,
  * even on a node with `storage.pause_retention`. The copies go once the log has fewer than 256 leaves from the last hour, and otherwise after

@@ -1,7 +1,7 @@
 /**
- * Decides when time alone makes a round of retention due (docs/reference/retention.md). Log time stands still in a quiet log, so
- * a round there looks ahead to the time of the cluster. If it finds a body that is due, the log gets an entry, and the round is
- * repeated.
+ * Decides when time alone makes a round of retention due (docs/operating/erasure.md "Set retention"). Log time stands
+ * still in a quiet log, so a round there looks ahead to the time of the cluster. If it finds a body that is due, the
+ * log gets an entry, and the round is repeated.
  *
  * Invariant: the clocks only begin rounds. A body is dropped by log time, which is what the judge of missing bodies goes by.
  */

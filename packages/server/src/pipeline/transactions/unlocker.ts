@@ -1,6 +1,6 @@
 /**
  * Ends the locks of a group, on its leader. It brings in the root log's decisions, and proposes each committed bundle a
- * second time (docs/internals/transactions.md).
+ * second time (docs/internals/design.md "Transactions across groups").
  *
  * Every step follows from the group's state alone, because the client and the previous leader may both be gone.
  */

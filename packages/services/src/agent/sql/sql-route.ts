@@ -1,4 +1,4 @@
-/** The agent's calls for SQL (docs/coding/sql-tools.md). */
+/** The agent's calls for SQL (docs/reference/sql.md "The command and the agent"). */
 import type { SqlParameter } from '@cipherlog/client'
 import { z } from 'zod'
 import { RequestError } from '../errors.ts'

@@ -10,7 +10,7 @@ import { simulatedDial, withCalls } from '../world/client-link.ts'
 import type { SimulatedReplica } from '../world/simulated-replica.ts'
 import type { Expectations } from './expectations.ts'
 
-/** docs/coding/watch.md promises this. */
+/** docs/coding/changes.md promises this. */
 const moveMsMax = 10_000
 /** Groups that can sleep do so by then. */
 const idleMsMax = 8_000
