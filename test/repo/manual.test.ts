@@ -87,7 +87,8 @@ describe('the manual', () => {
 
   test('makes a production cluster with each init command for operators', () => {
     const commands = mentionsOf(/^\w*\$ .*\b(?:cipherlog|cl|kubernetes) init\b.*/gm, find('docs/operating/*.md'))
-    expect(commands.length).toBeGreaterThan(3)
+    // On hosts, in containers, and on Kubernetes.
+    expect(commands).toHaveLength(3)
     expect(commands.filter((command) => command.includes('--mode'))).toEqual([])
   })
 
@@ -109,11 +110,12 @@ describe('the manual', () => {
   )
 
   test('defines in its glossary each term that it sets in italics', () => {
-    const terms = termsOf(read(glossary))
-    const isDefined = (words: string) => terms.has(words) || terms.has(words.replace(/s$/, ''))
-    const missing = ['README.md', ...pages].flatMap((page) =>
-      italicsOf(read(page)).flatMap((words) => (isDefined(words) ? [] : [`${page}: ${words}`])),
-    )
+    const missing = ['README.md', ...pages].flatMap((page) => {
+      // The protocol has a table of further terms.
+      const terms = termsOf(read(glossary) + (page.endsWith('/protocol.md') ? read(page) : ''))
+      const isDefined = (words: string) => terms.has(words) || terms.has(words.replace(/s$/, ''))
+      return italicsOf(read(page)).flatMap((words) => (isDefined(words) ? [] : [`${page}: ${words}`]))
+    })
     expect(missing).toEqual([])
   })
 
