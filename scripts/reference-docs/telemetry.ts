@@ -1,7 +1,7 @@
 /** docs/reference/telemetry.md, from the codes of problems, the alert rules, and the metrics of a running node. */
+import { startTestCluster } from '@cipherlog/testkit/cluster'
 import type { Gauge } from 'prom-client'
 import { parse } from 'yaml'
-import { NodeCluster } from '../../packages/server/src/host/cluster.fixture.ts'
 import { code, memberSections, membersOf, memberTable, read, table, type Member } from './sources.ts'
 
 interface Rule {
@@ -40,9 +40,9 @@ function alertTable(): string {
 
 /** Many parts of a node register their own series, so only a running node has them all. */
 async function metricTable(): Promise<string> {
-  const cluster = await NodeCluster.create(1)
+  const cluster = await startTestCluster()
   try {
-    const { registry } = (await cluster.start(cluster.places[0]!)).metrics
+    const { registry } = cluster.replicas[0]!.node!.metrics
     const rows = registry
       .getMetricsAsArray()
       .map(({ name }) => registry.getSingleMetric(name) as Gauge & Series)

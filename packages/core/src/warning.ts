@@ -1,6 +1,9 @@
 /** Warnings of the library, and how they reach a program that does not ask for them. */
 
-/** The codes of warnings, apart from the kinds of a `DataFinding`. `npm run reference-docs` publishes their comments. */
+/**
+ * The codes of warnings, apart from the kinds of a `DataFinding`. `npm run reference-docs` publishes their comments, and
+ * test/repo/warnings.test.ts compares them with the sources. `Warning.code` stays a string, as it was released.
+ */
 export type WarningCode =
   // Opening a schema
   /** `open` has created a local cluster in this folder. Its severity is `info`. */
@@ -137,7 +140,7 @@ export type WarningCode =
 /** Something that a call has left for its caller to decide or to do (docs/reference/warnings.md). */
 export interface Warning {
   /** Stable, such as `only-copy`. A later release may add codes. */
-  readonly code: WarningCode | (string & {})
+  readonly code: string
   /** `warning`: secrecy, a key or data is at risk, or an option was ignored. `info`: the state may be intended. */
   readonly severity: 'warning' | 'info'
   /** Says what is wrong and what to do. */
