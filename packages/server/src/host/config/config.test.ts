@@ -180,6 +180,7 @@ describe('loadConfig()', () => {
     const ofTheCommand = {
       CIPHERLOG_PASSPHRASE: 'y',
       CIPHERLOG_NEW_PASSPHRASE: 'y',
+      CIPHERLOG_KIT_PASSPHRASE: 'y',
       CIPHERLOG_DIR: '/c',
       CIPHERLOG_NATIVE: 'off',
     }
