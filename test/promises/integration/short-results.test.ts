@@ -136,6 +136,15 @@ test('the export of a partition without history writes no file, and decrypted fi
     for (const path of [file!, value!]) expect((await stat(path)).mode & 0o777).toBe(0o600)
 })
 
+test('the export of a partition that has files is refused, unless they are left out on purpose', async () => {
+  await createKv(cluster, 'scans')
+  await cluster.log.files('scans', { partition: 'east' }).put('licence', new Uint8Array(1))
+  await cluster.log.kv('scans', { partition: 'west' }).put('note', 1)
+  expect(await attempt('export scans --partition east')).toEqual(ends(1, '--skip-files'))
+  expect(await attempt('export scans --partition east --skip-files')).toEqual(ends(0))
+  expect(await attempt('export scans --partition west')).toEqual(ends(0))
+})
+
 test('a list refuses the cursor of another namespace or partition, and no other cursor', async () => {
   const scopes = ['stock', 'seats'].flatMap((name) =>
     [undefined, 'east', 'west'].map((partition) => [name, partition] as const),

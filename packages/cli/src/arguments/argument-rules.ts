@@ -116,9 +116,9 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
   export: [
-    { warn: ['--allow-empty'], without: ['--partition'] },
+    { warn: ['--allow-empty', '--skip-files'], without: ['--partition'] },
     {
-      refuse: ['--tag', '--after', '--cell', '--cells', '--decimals'],
+      refuse: ['--tag', '--after', '--cell', '--cells', '--decimals', '--skip-files'],
       with: ['--proof', '--self-contained', '--name', '--subject'],
       advice: 'An export with proofs has every record of its range.',
     },

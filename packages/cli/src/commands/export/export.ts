@@ -36,6 +36,7 @@ interface ExportOptions extends ProofOptions {
   readonly cell?: readonly string[]
   readonly cells?: string
   readonly decimals?: number
+  readonly skipFiles?: true
 }
 
 /** Totals of the current pass over the namespace. */
@@ -99,6 +100,7 @@ export function addExport(program: CliCommand): void {
       '--skip-unreadable',
       'leave out records that this client cannot open, or values of --until that are no longer kept, instead of failing; with --proof, list those that nobody can open',
     )
+    .option('--skip-files', 'kv: write the values of --partition although it also has files, which are not exported')
     .option('--allow-empty', 'with --partition: write the export even if the partition has never had data')
     .option('--accept-loss <position>', `log: ${acceptLossHelp}`, collect)
     .option('--cell <name>', 'counter: only this cell; may be repeated', collect)
@@ -171,6 +173,7 @@ async function rowsOf(
   const machine = definition?.machine
   if (machine !== 'counter' && [...cell, cells, decimals || undefined].some((option) => option !== undefined))
     throw new UsageError('--cell, --cells and --decimals are for counters.')
+  if (machine !== 'kv' && options.skipFiles === true) throw new UsageError('--skip-files is for a kv.')
   if (machine === 'counter' && options.partition !== undefined)
     throw new UsageError('--partition is for a log or a kv.')
   if ((machine === 'counter' || machine === 'kv') && options.tag !== undefined)
@@ -196,6 +199,8 @@ async function rowsOf(
   }
   if (machine === 'kv') {
     const [kv, allPartitions] = [kvOf(log, namespace, options), options.partition === undefined]
+    if (options.partition !== undefined && options.skipFiles !== true)
+      await requireNoFiles(log, namespace, options.partition)
     const time = until === undefined ? undefined : parseMoment(until, Date.now())
     noteTimes(output, { until: time })
     return (found) => {
@@ -212,6 +217,23 @@ async function rowsOf(
   const acceptedLosses = await longLosses(log, options.acceptLoss)
   const reading = { ...range, acceptedLosses, onWarning: ({ message }: Warning) => warn(message), signal }
   return (found, last) => records(log, namespace, options, { ...reading, until: last ?? range.until }, found)
+}
+
+/** The files of a partition are stored outside it. A user who trusted its export could erase the tenant, and lose them. */
+async function requireNoFiles(log: Cipherlog, namespace: string, partition: string): Promise<void> {
+  const { manifestsPartition } = await import('@cipherlog/value/file-manifest')
+  const { nameBytesMax } = await import('@cipherlog/value/unicode-forms')
+  const ofFiles = manifestsPartition(partition)
+  if (Buffer.byteLength(ofFiles) > nameBytesMax) return
+  let isUnreadable = false
+  const listed = log.kv(namespace, { partition: ofFiles }).list({ onProblem: () => void (isUnreadable = true) })
+  const { done } = await listed.next()
+  await listed.return(undefined)
+  if (done === true && !isUnreadable) return
+  throw new CipherlogError(
+    'ERR_EXPORT_INCOMPLETE',
+    `The partition ${partition} has files in ${namespace}, which an export does not contain. Copy them with \`cipherlog files list\` and \`files get\`, and add --skip-files to export the other values.`,
+  )
 }
 
 /** Makes a pass fail at its end unless it has yielded every record that is not erased. */
