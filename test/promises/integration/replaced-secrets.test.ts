@@ -121,6 +121,18 @@ test('a theft during a replacement revokes both secrets, and the third has the k
   for (const key of 'tu') await expect(put('till-4', key)).rejects.toMatchObject(repeated)
 })
 
+test("the answer to a theft names the thief's erasures, and an undo does not guess whom the label means", async () => {
+  await cipherlog('clients add kiosk --grant orders:put,erase,transact,read --read --secret').then((secret) =>
+    writeFileSync(at('kiosk-1'), secret),
+  )
+  const orders = (await connect('kiosk-1')).kv('orders')
+  await orders.put('k', {})
+  await orders.erase('k')
+  expect(await cipherlog('clients replace kiosk --stolen --out ~kiosk-2')).toMatch(/“kiosk” erased \d names? of orders/)
+  const { code, err } = await attempt('undo orders --since 1h --client kiosk --dry-run')
+  expect([code, err]).toEqual([2, expect.stringMatching(/2 clients have had the label kiosk.*revoked/)])
+})
+
 test("a counter's file counts once after a change of key, and a successor does not guess", async () => {
   const importing = (file: string) => `import doses ~${file}.csv --amount-field amount`
   for (const amount of [1, 20, 300]) writeFileSync(at(`${amount}.csv`), `amount\n${amount}\n`)

@@ -22,6 +22,15 @@ export async function clientNamed(context: Context, text: string, orRevoked = fa
   )
 }
 
+/** For past writes, whose writer may have been replaced since under the same label. Errors are those of {@link clientNamed}. */
+export async function pastClientNamed(context: Context, text: string): Promise<Uint8Array> {
+  const clients = await withAnonymousClient(context, ({ view }) => Promise.resolve(view.current.registry.clients()))
+  const named = namedLike(clients, text, ({ label }) => label)
+  if (named.length <= 1) return clientNamed(context, text, true)
+  const ids = named.map(({ id, revoked }) => `${toHex(id)} (${revoked === undefined ? 'active' : 'revoked'})`)
+  throw new UsageError(`${named.length} clients have had the label ${text}; name each by its id: ${ids.join(', ')}.`)
+}
+
 /** As {@link clientNamed}, but a label may also name a client and its active successors, the oldest first. */
 export async function lineNamed(
   context: Context,

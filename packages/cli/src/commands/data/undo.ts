@@ -7,7 +7,7 @@ import { collect, noteTimes, oneOf } from '../../arguments/arguments.ts'
 import { noteCluster } from '../../session/chosen-cluster.ts'
 import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
-import { clientNamed } from '../../session/lookups.ts'
+import { pastClientNamed } from '../../session/lookups.ts'
 import { withLog } from '../../session/session.ts'
 import { onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
@@ -56,7 +56,7 @@ async function undo(context: Context, namespace: string, flags: Flags): Promise<
   }
   const clients =
     flags.client &&
-    (await Promise.all(flags.client.map((text) => clientNamed(context, text, true)))).map((id) => toHex(id))
+    (await Promise.all(flags.client.map((text) => pastClientNamed(context, text)))).map((id) => toHex(id))
   const plan = await withLog(context, (log) => {
     const [signal, onProgress] = [context.stopSignal(), progressOf(output)]
     const options = {
