@@ -53,8 +53,10 @@ const words: Words = {
     const flags = (['subjects', 'partitions', 'expiry'] as const).filter((each) => operation[each])
     return `Declares that ${operation.namespace} has ${new Intl.ListFormat('en-GB').format(flags) || 'no subjects, partitions or expiry'}.`
   },
-  setIndexes: ({ namespace, definitions }) =>
-    definitions === undefined ? `Leaves ${namespace} without indexes.` : `Changes the indexes of ${namespace}.`,
+  setIndexes: ({ namespace, definitions, replaces }) => {
+    if (definitions !== undefined) return `Changes the indexes of ${namespace}.`
+    return replaces === 0 ? `Prepares ${namespace} for indexes.` : `Leaves ${namespace} without indexes.`
+  },
   changeClientKey: ({ client }, nameOf) => `Gives ${nameOf(client)} a new signing key.`,
   setKeyRules: ({ keyset, rotateAfterMs }, nameOf) =>
     rotateAfterMs === undefined

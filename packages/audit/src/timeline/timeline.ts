@@ -134,7 +134,10 @@ export class Timeline {
     for (const { generation, startedAt, oldOrigin, end, rescue } of policy.groupStarts.map(({ start }) => start)) {
       if (generation <= this.#generation) continue
       this.#generation = generation
-      const did = rescue === undefined ? 'restored the cluster from a backup' : 'rescued the cluster from its survivors'
+      const did =
+        rescue === undefined
+          ? 'restored the cluster from a backup'
+          : 'restored the cluster, and signed the ends of its logs'
       const says = `Operators ${did}. Generation ${generation} continues after ${end.treeSize} leaves of the root log, and any later ones are lost.`
       const at = { position: `${policy.originOf(generation)}#0.0`, logTime: startedAt }
       const facts = { origin: oldOrigin, treeSize: end.treeSize, isRescue: rescue !== undefined }

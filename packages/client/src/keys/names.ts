@@ -163,7 +163,7 @@ export class Names {
     if (keyring.nameKey(cluster) === undefined) throw keyMissing('a name key of this cluster')
     throw new CipherlogError(
       'ERR_KEY_MISSING',
-      `The keyring does not hold version ${version} of the name key, which others use now; ask an operator for an invitation: \`cipherlog join ADDRESS\`.`,
+      `The keyring does not hold version ${version} of the name key, which others use now. If this client was revoked or replaced, use its new secret. Otherwise ask an operator for an invitation: \`cipherlog join ADDRESS\`.`,
       { details: { version } },
     )
   }
