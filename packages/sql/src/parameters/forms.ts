@@ -61,6 +61,8 @@ export interface Facts {
   readonly collation?: string | undefined
   /** The times are in UTC although they do not say so, as that of `datetime('now')`. */
   readonly isUtc?: boolean
+  /** The value may come from a function that returns text even for a number. */
+  readonly isComputedText?: boolean
 }
 
 export const dayForm = 'time 0000-00-00'
@@ -115,6 +117,7 @@ export function unite(all: readonly Facts[]): Facts {
     parameters: new Set(all.flatMap(({ parameters }) => [...parameters])),
     timeParameter: all.find(({ timeParameter }) => timeParameter !== undefined)?.timeParameter,
     isUtc: all.some(({ isUtc }) => isUtc),
+    isComputedText: all.some(({ isComputedText }) => isComputedText),
   }
 }
 

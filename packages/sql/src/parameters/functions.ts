@@ -122,7 +122,16 @@ const rules = new Map(
   Object.entries(rulesByNames).flatMap(([names, rule]) => names.split(' ').map((name) => [name, rule] as const)),
 )
 
+const textNames = namesIn(
+  'substr substring replace trim ltrim rtrim lower upper nfc concat concat_ws printf format strftime json json_quote quote group_concat string_agg',
+)
+
 export function resultOf(draft: Draft, call: Call & Span, operands: readonly Operand[]): Facts {
+  const facts = factsOfCall(draft, call, operands)
+  return textNames.has(call.name) ? { ...facts, isComputedText: true } : facts
+}
+
+function factsOfCall(draft: Draft, call: Call & Span, operands: readonly Operand[]): Facts {
   const rule = rules.get(call.name)
   const isField = call.name === 'json_extract'
   const isUntyped = rule === undefined || isField || call.name === 'concat'

@@ -49,3 +49,31 @@ test('pages by a field with numbers and numeric text are refused, and those by o
   expect(() => view.cells(page, 1000)).toThrow('both numbers and numeric text')
   expect(view.cells("select name from trips where value->>'km' > ? order by name limit 9", 50)).toEqual(['80', 'long'])
 })
+
+test.each<[string, ...SqlParameter[]]>([
+  ["trim(value->>'padded') > 1000"],
+  ["replace(value->>'price', '$', '') > ?", 1000],
+  ["substr(value->>'price', ?) > 1000", 2],
+  ['substr(name, 2) between 1000 and 3000'],
+  ["format('%.2f', km) > 1000"],
+  ["km || '' > 1000"],
+  ["value->'km' > 1000"],
+  ["coalesce(trim(value->>'padded'), '0') > 1000"],
+  ["id in (select id from (select id, trim(value->>'padded') far from trips) where far > 1000)"],
+  ["strftime('%Y', at) > 2020"],
+  ["strftime('%m', at) > 6"],
+  ["strftime('%s', at) > 1700000000"],
+  ['substr(at, 1, 4) > 2020'],
+  ["trim(value->>'padded') > value->>'most'"],
+])('the text of a function meets a number as a number in %s', (condition, ...parameters) => {
+  using view = openTrips({ km: 'integer', at: 'date' })
+  view.put('t80', { km: 80, padded: ' 80', price: '$80', at: '2019-01-02', most: 100 })
+  view.put('t2500', { km: 2500, padded: ' 2500', price: '$2500', at: '2027-11-02', most: '900' })
+  expect(view.cells(`select name from trips where ${condition}`, ...parameters)).toEqual(['t2500'])
+  expect(view.warnings).toEqual([])
+})
+
+test('the text of a function meets other text as text', () => {
+  using view = open('80', '2500')
+  expect(view.cells("select name from trips where trim(value->>'km') > '3'")).toEqual(['80'])
+})

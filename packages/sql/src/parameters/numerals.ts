@@ -1,6 +1,6 @@
 /**
- * Compares the numeric text of an undeclared field with a number as a number (docs/reference/sql.md#undeclared-fields). SQLite
- * alone puts every text above every number, so `'80' > 1000` would hold.
+ * Compares the numeric text of an undeclared field or of a function with a number as a number
+ * (docs/reference/sql.md#undeclared-fields). SQLite alone puts every text above every number, so `'80' > 1000` would hold.
  *
  * Invariant: a field without such text stays bare, so that its index serves. Equality and sorting keep SQLite's meaning.
  */
@@ -16,10 +16,14 @@ export function convertNumerals(draft: Draft, [first, ...others]: readonly Opera
       examine(each.facts).forms.has(form),
     )
   const converted = new Set<Operand>()
-  for (const [field, other] of others.flatMap((each) => [[first!, each] as const, [each, first!] as const])) {
-    if (!field.facts.forms.has('field') || !hasNumbers(other)) continue
+  const pairs = others.flatMap((each) => [[first!, each] as const, [each, first!] as const])
+  // A side that is converted has numbers from then on, so the pairs are judged twice.
+  for (const [field, other] of [...pairs, ...pairs]) {
+    const { isComputedText = false, lookups } = field.facts
+    if (!(isComputedText || field.facts.forms.has('field')) || !(converted.has(other) || hasNumbers(other))) continue
     const { forms } = examine(field.facts)
-    if (!forms.has('numeral') && !forms.has('unseen') && field.facts.lookups.size > 0) continue
+    const isKnown = lookups.size > 0 && !forms.has('unseen') && !(isComputedText && forms.has('built'))
+    if (isKnown && !forms.has('numeral')) continue
     converted.add(field)
     if (forms.has('numeral') && hasNumbers(field) && other.facts.parameters.size > 0)
       for (const key of field.facts.lookups.keys()) draft.paged.add(key)
