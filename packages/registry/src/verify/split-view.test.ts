@@ -1,5 +1,6 @@
 import { errorCode } from '@cipherlog/core'
 import { publicKeyOf } from '@cipherlog/crypto/signature'
+import { formatVersion, group0, type TrustPolicy } from '@cipherlog/format'
 import { assembleNote, signCheckpoint } from '@cipherlog/merkle/tree'
 import { ed25519KeyType, formatCheckpoint, formatVkey, type VerifierKey } from '@cipherlog/merkle/verify'
 import { expect, test } from 'vitest'
@@ -38,4 +39,18 @@ test('evidence accuses only keys that have signed both checkpoints', () => {
 test('a log that signs each checkpoint with a different key is detected by verifiers that know both keys', () => {
   const file = formatSplitView({ views: [view(1, log), view(2, forger)] })
   expect(verifySplitView(file, { logKeys: [log.key, forger.key] }).origin).toBe(origin)
+})
+
+test('a trust policy refuses evidence that only the keys in the file have signed', () => {
+  const file = formatSplitView({ views: [view(1, forger), view(2, forger)], logKeys: [forger.vkey] })
+  const cluster = new Uint8Array(32)
+  const trustPolicy: TrustPolicy = {
+    version: formatVersion,
+    cluster,
+    group: group0,
+    generation: 0,
+    witnesses: [],
+    witnessesRequired: 0,
+  }
+  expect(() => verifySplitView(file, { trustPolicy })).toThrow('has no policy chain')
 })

@@ -52,7 +52,7 @@ export interface CheckedSplitView {
 
 /** The keys that must have signed both checkpoints. */
 export interface ExpectedSigners {
-  /** The trust policy of a Cipherlog log; default: the log that the policy chains in the file begin with. */
+  /** The trust policy of a Cipherlog log, which refuses a file without policy chains; default: the log that the policy chains in the file begin with. */
   readonly trustPolicy?: TrustPolicy | undefined
   /** Keys of another log; default: those that the file names. */
   readonly logKeys?: readonly VerifierKey[] | undefined
@@ -112,6 +112,12 @@ function openView(
   { trustPolicy, logKeys = [] }: ExpectedSigners,
 ) {
   if (policyChain === undefined) {
+    // Anybody can sign two checkpoints with a cluster's name, and list the key in the file.
+    if (trustPolicy !== undefined) {
+      const message =
+        "The evidence has no policy chain, so the trust policy cannot show that this cluster has signed it. Run `cipherlog audit evidence` without --policy, and compare the keys that it prints with the log's keys."
+      throw new VerificationError('ERR_VERIFY_EVIDENCE', message)
+    }
     const { checkpoint, logSignatures } = openCheckpoint(note, { log: logKeys, cosigners: [] })
     return { cluster: undefined, checkpoint, signers: logSignatures.map(({ key }) => formatVkey(key)) }
   }
