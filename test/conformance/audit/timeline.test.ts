@@ -264,12 +264,15 @@ test('a monitor that is stopped at each leaf gives the same entries', async () =
   expect(new Set(timeline)).toEqual(new Set(merged.values()))
 })
 
-test('a monitor reports leaves that no host serves, and fails only if their log has not ended', async () => {
+test('a monitor reports leaves that no host serves, and fails only once if their log has ended', async () => {
   vi.spyOn(Date, 'now').mockReturnValue(now)
   onTestFinished(() => void vi.restoreAllMocks())
-  const withoutOld = await look((whole as (Files | undefined)[]).with(0, undefined))
+  const trails = (whole as (Files | undefined)[]).with(0, undefined)
+  const withoutOld = await look(trails)
   expect(withoutOld.unread).toMatchObject([{ origin: logs[0]!.origin, from: 0, hasEnded: true }])
-  expect(silenceOf(withoutOld)).toBeUndefined()
+  expect(silenceOf(withoutOld)).toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  const again = await look(trails, withoutOld.state)
+  expect([again.unread.length, silenceOf(again)]).toEqual([1, undefined])
   for (const log of [1, 5]) {
     const report = await look(whole.with(log, damagedFrom(whole[log]!, 0)))
     expect(silenceOf(report)).toMatchObject({ code: 'ERR_UNAVAILABLE' })

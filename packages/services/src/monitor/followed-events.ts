@@ -17,6 +17,8 @@ import type { RemoteTrail } from './remote-trail.ts'
 export interface EventsState extends TimelineState {
   /** By origin: base64 of the compact range of the leaves that were read. */
   readonly read: Readonly<Record<string, string>>
+  /** The origins of the ended logs that the last run could not read to their end. */
+  readonly missed?: readonly string[]
 }
 
 /** Leaves that no host has served. Each run asks for them again. */
@@ -27,6 +29,8 @@ export interface UnreadLeaves {
   readonly count: number
   /** A restore, a split or a merge has ended the log, so that no node may have it any more. */
   readonly hasEnded: boolean
+  /** The log had ended and was not read in the run before either. */
+  readonly wasMissed: boolean
   readonly problem: string
 }
 
@@ -72,12 +76,14 @@ export async function followEvents(
     read[origin] = toBase64(range.toBytes())
     if (range.size >= end.treeSize) return
     const [problem = 'no host has its trail'] = Array.from(faults, (each) => each.join(': '))
-    unread.push({ origin, from: range.size, count: end.treeSize - range.size, hasEnded, problem })
+    const wasMissed = before?.missed?.includes(origin) === true
+    unread.push({ origin, from: range.size, count: end.treeSize - range.size, hasEnded, wasMissed, problem })
   }
   for (const log of [...older, root]) await follow(log)
   for (let at = 0; at < groups.length; at += atOnceMax) await Promise.all(groups.slice(at, at + atOnceMax).map(follow))
   const entries = timeline.take(lacksGroups || unread.length > 0)
-  return { state: { ...timeline.state, read }, timeline: entries, unread }
+  const missed = unread.flatMap(({ origin, hasEnded }) => (hasEnded ? [origin] : []))
+  return { state: { ...timeline.state, read, ...(missed.length > 0 && { missed }) }, timeline: entries, unread }
 }
 
 /** Not verified, because it only names the partial tiles. The trail of an old node can go on after the end of its log. */

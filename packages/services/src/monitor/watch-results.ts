@@ -28,9 +28,11 @@ export function silenceOf({ replicas, groups, lacksGroups, unread }: WatchReport
   }
   const silent = groups.find(({ size, ended }) => size === undefined && !ended)
   if (silent === undefined) {
-    // An ended log may be gone for good, which must not fail every later check.
-    const withheld = unread.find(({ hasEnded }) => !hasEnded)
-    const remedy = 'name a node, or follow the logs without their events with --depth records'
+    // An ended log may be gone for good, which must fail only the check that first lacks its events.
+    const withheld = unread.find(({ hasEnded }) => !hasEnded) ?? unread.find(({ wasMissed }) => !wasMissed)
+    const remedy = withheld?.hasEnded
+      ? 'that log has ended, so audit a backup for its events. Later checks ask for them again, but do not fail'
+      : 'name a node, or follow the logs without their events with --depth records'
     return (
       withheld &&
       new CipherlogError('ERR_UNAVAILABLE', `No host serves the signed bytes of ${withheld.origin}; ${remedy}.`)
