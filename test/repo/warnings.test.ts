@@ -52,7 +52,6 @@ const sentences = {
     'also has values in partitions',
     'Earlier entries went to stream',
     'Repeating this import would count its rows twice',
-    '--lines stores fields such as',
   ],
   'An option or a declaration has no effect.': ['has no effect', 'finds and forbids nothing'],
   'It says what the command has done, or has left to a later one.': [

@@ -444,3 +444,12 @@ test('after a restore, an import that had stopped refuses to resume, and starts 
   expect(await appendLines(lines, '--from-line', '1')).toMatchObject({ code: 0 })
   expect(await recordsOf('restored', 3)).toEqual(lines)
 })
+
+test('append --lines refuses a file whose partitions it would store as data, and writes none of it', async () => {
+  await done('namespaces', 'create', 'exported', '--machine', 'log')
+  const lines = await file('exported.jsonl', '{"n":1}\n{"n":2,"cipherlog.partition":"acme"}\n')
+  const { code, err } = await cipherlog(['append', 'exported', '--lines', lines])
+  expect([code === 0, err]).toEqual([false, expect.stringMatching(/line 2 .*cipherlog import/)])
+  expect(await cipherlog(['append', 'exported', '3'])).toMatchObject({ code: 0 })
+  expect(await recordsOf('exported', 1)).toEqual([3])
+})

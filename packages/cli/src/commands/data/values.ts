@@ -9,7 +9,6 @@ import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import { writePrivateFile } from '../../export/private-file.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
-import { warnOnce } from '../../terminal/output.ts'
 import { hasAttributes } from '../../export/exported-fields.ts'
 import { withLog } from '../../session/session.ts'
 import { readValue, type ValueForm } from '../../arguments/value-input.ts'
@@ -276,7 +275,6 @@ async function appendLines(context: Context, namespace: string, source: string, 
   const { output } = context
   checkSubjectPlan(options)
   let isJson = false
-  const warn = warnOnce(output)
   const { written, duplicates, last } = await runImport(context, {
     namespace,
     source,
@@ -284,8 +282,12 @@ async function appendLines(context: Context, namespace: string, source: string, 
     first: options.fromLine,
     async *read(chunks, name) {
       for await (const records of readRecords(chunks, name, options)) {
-        if (records.some(({ value }) => hasAttributes(value)))
-          warn('--lines stores fields such as cipherlog.partition as data. `cipherlog import` applies them.')
+        const attributed = records.find(({ value }) => hasAttributes(value))
+        if (attributed !== undefined) {
+          throw new UsageError(
+            `${name}, line ${attributed.number} has a field such as cipherlog.subjectId or cipherlog.partition. --lines would store it as data, so erasures would miss the record. Use \`cipherlog import\`, which applies it.`,
+          )
+        }
         yield records
       }
     },
