@@ -28,7 +28,7 @@ const facts = {
     circuit-not-uploaded, local-node, few-slices-left, slice-filled, rotation-withheld, groups-unconfirmed`,
   'It says what the call has done, or has left to a later one.': `kit-incomplete, secret-not-destroyed, cluster-created, label-ignored,
     label-repeated, rights-from-schema, schema-step-left`,
-  'It can be right.': `unknown-namespace, field-missing, field-absent, index-empty, source-read, time-without-zone, time-not-compared,
+  'It can be right.': `unknown-namespace, field-missing, field-absent, index-empty, time-without-zone, time-not-compared,
     answers-may-change`,
   "The stored value is the caller's own, and has passed the validator.": 'value-not-parsed',
   'It reports a state that an option, an unfinished call or an earlier release has left.': `revoked-client-reads, reader-without-grant,

@@ -26,11 +26,6 @@ export type WarningCode =
   // Writes
   /** The schema's validator adds or changes a field, but the value is stored as it was given. `store: 'given'` accepts that. */
   | 'value-not-parsed'
-  /**
-   * `files.put` got a paused stream that has been read from. The file lacks those bytes, unless `unshift` has returned them. This is
-   * always a process warning.
-   */
-  | 'source-read'
   /** The erasure of a partition omits a namespace that the schema calls `partitioned`. The option `except` accepts that. */
   | 'partition-kept'
   // Streams and replicated machines

@@ -1,5 +1,4 @@
 /** A stream that has been read looks empty or short, so `put` would replace the file with a part of it. */
-import { emitWarning } from '@cipherlog/core'
 import { isDisturbed } from '#runtime'
 
 interface NodeStream {
@@ -27,10 +26,9 @@ function hasLostBytes(stream: NodeStream): boolean {
   if (stream.readableDidRead !== true) return false
   if (stream.readableFlowing || stream.listenerCount('data') > 0 || stream.readableLength === 0) return true
   if ('fd' in stream && stream.bytesRead !== undefined) return stream.bytesRead > stream.readableLength
-  const message =
-    'The source of put() has been read from. The file lacks those bytes, unless unshift() has returned them all.'
-  emitWarning({ code: 'source-read', severity: 'warning', message })
-  return false
+  throw new TypeError(
+    'the source of put() has been read before; open a new stream, or return all bytes with unshift() and pass Readable.from(stream)',
+  )
 }
 
 /**

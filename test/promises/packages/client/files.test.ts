@@ -302,7 +302,7 @@ test('a stream that the application has read, in whole or in part, is refused be
   expect(testLog.size).toBe(size)
 })
 
-test('a paused stream that lacks its first bytes is refused, or else reported', async () => {
+test('a paused stream that lacks its first bytes is refused, as is one that may lack them', async () => {
   const { files } = await started()
   const ofFile = createReadStream(import.meta.filename)
   onTestFinished(() => void ofFile.destroy())
@@ -315,10 +315,10 @@ test('a paused stream that lacks its first bytes is refused, or else reported', 
     await expect(files.put('scan', source)).rejects.toThrow('has been read before')
   ofFile.unshift(head)
   expect(await files.put('scan', ofFile)).toMatchObject({ size: statSync(import.meta.filename).size })
-  using warn = vi.spyOn(process, 'emitWarning').mockReturnValue()
-  uncounted.read(2)
-  await files.put('scan', uncounted)
-  expect(warn).toHaveBeenCalledWith(expect.any(String), { type: 'CipherlogWarning', code: 'source-read' })
+  const start = uncounted.read(2) as Buffer
+  await expect(files.put('scan', uncounted)).rejects.toThrow('has been read before')
+  uncounted.unshift(start)
+  expect(await files.put('scan', Readable.from(uncounted))).toMatchObject({ size: small.length })
 })
 
 test('a used web stream is refused although the host has replaced Response', async () => {
@@ -344,7 +344,13 @@ test('put takes the types of browsers, and a stream of Node.js that has got its 
   sniffed.push(small)
   sniffed.unshift(sniffed.read(4))
   sniffed.push(null)
-  const sources = [new Blob([small]), new File([small], 'f'), Uint8Array.from(small).buffer, withoutIterator, sniffed]
+  const sources = [
+    new Blob([small]),
+    new File([small], 'f'),
+    Uint8Array.from(small).buffer,
+    withoutIterator,
+    Readable.from(sniffed),
+  ]
   for (const [i, source] of sources.entries()) {
     await files.put(`${i}`, source)
     expect(await textOf(files, `${i}`)).toBe(String(small))
