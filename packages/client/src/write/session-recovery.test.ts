@@ -1,5 +1,5 @@
 /** A refusal that ends a session comes from one replica, which may have appended the bytes that it refuses. */
-import { decode, RefusedError, type CipherlogError } from '@cipherlog/core'
+import { CipherlogError, decode, RefusedError } from '@cipherlog/core'
 import { commandBundle, leafKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
@@ -200,4 +200,21 @@ test('an evicted session is replaced after one round of requests', async () => {
   expect(testLog.proposals(3).length).toBe(2)
   expect(await appended(testLog)).toBe(sessionsPerClientMax + 2)
   await Promise.all(others.map((other) => other.close()))
+})
+
+test('an unanswered bundle is not sent in a new session after all replicas have forgotten its ended session', async () => {
+  const { testLog } = world
+  await connect()
+  const losesAnswer = liar(async (_call, next, count) => {
+    if (count > 1) throw refusals[0]![1]
+    await next()
+    throw new CipherlogError('ERR_OUTCOME_UNKNOWN', 'the leader has stopped')
+  })
+  testLog.intercept = async (call, next) =>
+    call.method === 'session'
+      ? { ...((await next()) as object), open: [], lastAnswer: undefined }
+      : losesAnswer(call, next)
+  await expect(log.log('audit').append('17 EUR')).rejects.toBeInstanceOf(CommandOutcomeUnknownError)
+  expect(testLog.proposals(3).length).toBe(2)
+  expect(await appended(testLog)).toBe(2)
 })
