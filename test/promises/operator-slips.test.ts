@@ -3,7 +3,8 @@ import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Cipherlog } from '@cipherlog/client'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { exitCodes } from '@cipherlog/common/exit-codes'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { run } from '../../packages/cli/src/program.ts'
 import { testIo } from '../../packages/cli/src/streams.fixture.ts'
 import { passphrase } from '../integration/processes.ts'
@@ -64,4 +65,23 @@ test('a list that is imported again after a restore does not bring back a client
 test('a machine with more operations than one grant holds gets a namespace', async () => {
   await cipherlog('namespaces', 'create', 'wide', '--machine', join(machines, 'wide.mjs'))
   expect(JSON.stringify((await cipherlog('clients', 'list')).result)).toContain('op18')
+})
+
+test('a restore refuses a clock that is a year ahead of its sources, and changes nothing', async () => {
+  await cipherlog('backup', join(folder, 'recent'))
+  await cipherlog('down')
+  const restore = ['restore', join(folder, 'recent'), '--nodes', '1']
+  const generation = () => readFile(join(folder, 'cluster/generation'), 'utf8').catch(() => '')
+  const before = await generation()
+  {
+    const now = Date.now
+    using _ = vi.spyOn(Date, 'now').mockImplementation(() => now() + 366 * 86_400_000)
+    const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
+    expect(await run(['--dir', join(folder, 'cluster'), ...restore], io)).toBe(exitCodes.usage)
+    expect(io.err()).toContain('Correct the clock')
+    expect((await cipherlog(...restore, '--dry-run')).notes).toContain('Correct the clock')
+  }
+  expect(await generation()).toBe(before)
+  await cipherlog(...restore)
+  await cipherlog('up', '--detach')
 })

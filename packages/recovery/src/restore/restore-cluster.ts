@@ -21,6 +21,9 @@ import type { PermanentLoss } from './revocations/permanent-losses.ts'
 /** The kind of the first phase's scratch folder. That phase changes nothing, so no other command heeds the folder. */
 const replayScratch = 'replaying'
 
+/** An old backup looks the same as a clock that is ahead, so a person decides beyond this age. */
+const unquestionedAgeMsMax = 30 * 86_400_000
+
 export interface RestoreOptions extends SearchOptions {
   /** Stopped nodes, and backups that are not encrypted. */
   readonly sources: readonly SourceFolder[]
@@ -57,6 +60,8 @@ export interface RestoreOptions extends SearchOptions {
   readonly onPlan: (plan: RescuePlan, accepted: readonly string[]) => void
   /** Called if the restore would take something from a permanent log. Nothing has changed yet, so it may throw. */
   readonly onPermanentLosses?: ((losses: readonly PermanentLoss[]) => Promise<void>) | undefined
+  /** Called if this machine's clock is far ahead of the newest time in the sources. Nothing has changed yet, so it may throw. */
+  readonly onLeap?: ((newest: number) => Promise<void>) | undefined
   readonly warn: (sentence: string) => void
   readonly note: (sentence: string) => void
 }
@@ -147,10 +152,13 @@ async function whenPrepared<T>(
 ): Promise<T> {
   const scratch = await createScratch(profile.directory, replayScratch)
   try {
-    return await withScratchTables(
-      async (tables) => use(await prepareRestore(profile, options, scratch, tables)),
-      scratch,
-    )
+    return await withScratchTables(async (tables) => {
+      const prepared = await prepareRestore(profile, options, scratch, tables)
+      const { old, groups, copiedAt, lost } = prepared
+      const newest = Math.max(copiedAt, lost.searchedUntil, old.logTime, ...groups.map(({ logTime }) => logTime))
+      if (Date.now() - newest > unquestionedAgeMsMax) await options.onLeap?.(newest)
+      return use(prepared)
+    }, scratch)
   } finally {
     await rm(scratch, { recursive: true, force: true })
   }

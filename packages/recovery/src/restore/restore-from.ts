@@ -38,7 +38,7 @@ export interface RestoreRequest extends Pick<
 > {
   /** Default: one for each of `hosts`, or else as many as the directory lists. */
   readonly nodes?: number | undefined
-  /** Accepts that erased data and revoked rights return if no source knows of them, and that permanent logs lose events. */
+  /** Accepts that erased data and revoked rights return if no source knows of them, that permanent logs lose events, and an old source. */
   readonly yes?: boolean | undefined
   readonly erasures?: readonly string[] | undefined
   readonly identity?: string | undefined
@@ -146,6 +146,10 @@ async function fromSources(
               plan = planSummary(found)
             },
             onPermanentLosses: options.yes === true ? undefined : (losses) => requireAgreed(session, losses),
+            onLeap:
+              options.yes === true
+                ? undefined
+                : (newest) => requireRightClock(session, newest, options.dryRun === true),
             onStep: (step) => output.progress(step),
           }),
         )
@@ -188,6 +192,20 @@ async function requireAgreed({ output, confirm }: RestoreSession, losses: readon
   const loss = losses.map(describePermanentLoss).join(' ')
   const remedy = 'Add a newer backup or the folder of an old node as a source, or accept the loss with --yes.'
   if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
+}
+
+/** The new generation begins at this machine's time, and log time never goes back. @throws UsageError unless the operator agrees. */
+async function requireRightClock(
+  { output, confirm }: RestoreSession,
+  newest: number,
+  isDryRun: boolean,
+): Promise<void> {
+  output.progress(undefined)
+  const [now, then] = [Date.now(), newest].map((time) => new Date(time).toISOString())
+  const loss = `This machine's clock shows ${now}, and the sources end at ${then}. Every value, grant and permanent term that is due by that clock ends for good.`
+  const remedy = 'Correct the clock, or confirm it with --yes.'
+  if (isDryRun) return output.warn(`${loss} ${remedy}`)
+  if (!(await confirm(`${loss} Is the clock right?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
 }
 
 /** The cluster is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */

@@ -210,7 +210,7 @@ await part('a local node', async () => {
 })
 await part('audit', () => me.stopAndAudit())
 await part('restore', async () => {
-  await me.cli('restore', join(files, 'backup'), '--nodes', '1', '--erasures', join(files, 'erasures.txt'))
+  await me.cli('restore', join(files, 'backup'), '--nodes', '1', '--erasures', join(files, 'erasures.txt'), '--yes')
   await rm(join(me.path, 'application.memory'), { force: true })
   {
     await using shop = await openShop(me.path)

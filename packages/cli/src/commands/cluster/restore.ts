@@ -55,7 +55,10 @@ export function addRestore(program: CliCommand): void {
       '--allow-running',
       'restore although the old nodes still run on other hosts, as in a rehearsal or on Kubernetes',
     )
-    .option('--yes', 'accept that permanent logs lose events, and that unknown erasures and revocations are undone')
+    .option(
+      '--yes',
+      'accept that permanent logs lose events, that unknown erasures and revocations are undone, and that the sources are over 30 days old',
+    )
     .handle(async (context, paths: string[], request: RestoreRequest) => {
       noteTimes(context.output, { until: request.until })
       const profile = await readProfile(context.directory)
