@@ -138,3 +138,36 @@ test('a deployment adds a flag while the older release starts and writes, and on
   expect(await flags()).toEqual({ subjects: true, partitions: false, expiry: false })
   expect(await stepsOf(newer)).toEqual([])
 })
+
+test.for(['kv', 'log', 'files'] as const)(
+  'a subject that cannot reach the earlier records of a %s needs consent',
+  async (machine) => {
+    const { log } = cluster
+    const [late, stated] = [`late-${machine}`, `stated-${machine}`]
+    const write = (namespace: string, options: { subject?: string }) =>
+      machine === 'log'
+        ? log.log(namespace).append(1, options)
+        : machine === 'kv'
+          ? log.kv(namespace).put('ada', 1, options)
+          : log.files(namespace).put('ada', new Uint8Array(1), options)
+    await applySchema(log, { namespaces: { [late]: { machine }, [stated]: { machine } } }, quiet)
+    await write(late, {})
+    // The present value has its subject, but its history has not.
+    await write(late, { subject: 'ada' })
+    await write(stated, { subject: 'ada' })
+    const schemaOf = (name: string, of: string | null = 'ada') => ({
+      namespaces: { [name]: { machine, subject: () => of } },
+    })
+    expect((await planSchema(log, schemaOf(late, null))).steps).toMatchObject([{ action: 'declare', risk: 'safe' }])
+    await applySchema(log, schemaOf(stated), quiet)
+
+    await expect(applySchema(log, schemaOf(late), quiet)).rejects.toMatchObject({
+      code: 'ERR_SCHEMA_CONSENT',
+      message: expect.stringContaining('will succeed and miss those records') as string,
+    })
+    const { later } = await applySchema(log, schemaOf(late), { ...quiet, phase: 'before' })
+    expect(later).toMatchObject([{ action: 'declare', risk: 'destructive' }])
+    await applySchema(log, schemaOf(late), { ...quiet, allowDestructive: true })
+    expect((await planSchema(log, schemaOf(late))).steps).toEqual([])
+  },
+)

@@ -4,12 +4,12 @@ import { callOptionKinds, isReport, isRequest, unpackProposal, withDeadline } fr
 import { errorCode } from '@cipherlog/core'
 import { checkOptions, type OptionKinds } from '@cipherlog/operator/schema'
 import { resolveName, shownMachine, shownName } from '@cipherlog/registry'
-import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
+import { isManifest, isPartitionOfFiles, manifestsPartition } from '@cipherlog/value/file-manifest'
 import { plainKv } from '../handle.ts'
 import { findNewerRegistry } from '../plan/plan.ts'
 import { checkSchema, type CheckedNamespace } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
-import { Findings, lacksAccess, type DataFindings, type FoundRecord } from './findings.ts'
+import { Findings, inLog, lacksAccess, type DataFindings, type FoundRecord } from './findings.ts'
 import { NamespaceCheck } from './namespace-check.ts'
 
 /** The progress of a check or a backfill. */
@@ -115,6 +115,43 @@ async function sampleSubjects(log: Cipherlog, declared: CheckedNamespace, signal
   const { entries } = await log.read({ namespace, since, limit: sampledAppendsMax, signal })
   for (const entry of entries) judgeAppend(check, entry)
   return check.findings.split(true).warnings.filter(({ kind }) => kind === 'subject-missing')
+}
+
+/**
+ * Whether one of the oldest records, including replaced values, lacks the subject that the schema gives it. Records that this client
+ * cannot open show nothing.
+ */
+export async function hasRecordsWithoutSubject(
+  log: Cipherlog,
+  declared: CheckedNamespace,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const { machine, wanted } = declared
+  const check = new NamespaceCheck(log, declared)
+  let left = sampledAppendsMax
+  try {
+    for await (const entry of log.watch({ namespace: wanted.name, proven: false, caughtUp: true, signal })) {
+      if (entry.caughtUp === true || left === 0) return false
+      const { op, verdictName, problem, name = '', partition = '', value, subjectId } = entry
+      if ((op !== 'put' && op !== 'append') || verdictName !== 'applied' || problem === 'ERR_ERASED') continue
+      left--
+      if (problem !== undefined || subjectId !== undefined) continue
+      if (machine === 'log') judgeAppend(check, entry)
+      else if (machine === 'kv' && !isOfFile(entry)) check.judgeSubject({ ...entry, name, value: value! })
+      else if (machine === 'files' && partition.startsWith(manifestsPartition('')) && isManifest(value)) {
+        const own = partition.slice(manifestsPartition('').length)
+        check.judgeSubject({ position: entry.position, name, value: value.meta!, ...(own && { partition: own }) })
+      }
+      if (check.findings.has('subject-missing', machine === 'log' ? inLog : '')) return true
+    }
+  } catch (error) {
+    if (lacksAccess(errorCode(error))) return false
+    throw error
+  }
+  // As in readAppends.
+  signal?.throwIfAborted()
+  log.replicas.connection()
+  return false
 }
 
 export async function checkNamespaces(

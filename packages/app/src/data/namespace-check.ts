@@ -65,7 +65,7 @@ export class NamespaceCheck {
     else if ((after ?? before) !== undefined) this.findings.note('misfit', (after ?? before)!, record)
     if (this.#absentColumns.size > 0)
       for (const form of forms) cellsOf(this.#declared.allColumns, form, (found) => this.#absentColumns.delete(found))
-    this.#judgeSubject(record, forms)
+    this.judgeSubject(record, forms)
     if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
       this.findings.note('expiry-missing', '', record)
     return this.#indexes.flatMap((index) => this.#judgeEntries(index, record, forms))
@@ -124,7 +124,7 @@ export class NamespaceCheck {
   }
 
   /** @param forms - the value, and its form after the backfill if that differs. */
-  #judgeSubject(record: StoredRecord, forms: readonly Value[]): void {
+  judgeSubject(record: StoredRecord, forms: readonly Value[] = [record.value]): void {
     const [{ name, partition, subjectId }, value] = [record, forms.at(-1)!]
     if (this.#declared.subject === undefined) return
     let kind: 'subject-missing' | 'subject-differs' | 'subject-fails'

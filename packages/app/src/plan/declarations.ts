@@ -8,8 +8,15 @@ import type { Task } from './step.ts'
 const flags = ['subjects', 'partitions', 'expiry'] as const
 const listed = (names: readonly string[]): string => new Intl.ListFormat('en-GB').format(names)
 
-/** Undefined if nothing changes, because each key event aborts the open transactions across groups. */
-export function planDeclaration(log: Cipherlog, declared: CheckedNamespace): Task | undefined {
+/**
+ * Undefined if nothing changes, because each key event aborts the open transactions across groups.
+ * @param readsData - false leaves out the search for records that a new subject cannot reach.
+ */
+export async function planDeclaration(
+  log: Cipherlog,
+  declared: CheckedNamespace,
+  { readsData, signal }: { readonly readsData: boolean; readonly signal?: AbortSignal | undefined },
+): Promise<Task | undefined> {
   const { registry } = log.view.current
   if (registry.rulesVersion < declarationsSince) return undefined
   const target = declared.wanted.name
@@ -19,7 +26,12 @@ export function planDeclaration(log: Cipherlog, declared: CheckedNamespace): Tas
     partitions: declared.partitioned === true,
     expiry: declared.expiresIn !== undefined,
   }
-  const added = flags.filter((each) => after[each] && before?.[each] !== true)
+  const wanted = flags.filter((each) => after[each] && before?.[each] !== true)
+  const isLate =
+    readsData &&
+    wanted.includes('subjects') &&
+    (await (await import('../data/check-data.ts')).hasRecordsWithoutSubject(log, declared, signal))
+  const added = wanted.filter((each) => !isLate || each !== 'subjects')
   const removed = flags.filter((each) => !after[each] && before?.[each] === true)
   const declare = (given: DeclaredFlags) => (operator: Operator, options: CallOptions) =>
     operator.submit({ type: 'declare', namespace: target, ...given }, options)
@@ -31,14 +43,20 @@ export function planDeclaration(log: Cipherlog, declared: CheckedNamespace): Tas
           target,
           risk: 'safe',
           message: `Record on the log that ${target} has ${listed(added)}. Programs and commands without the schema must then state that in each write.`,
-          run: declare({ ...after, ...Object.fromEntries(removed.map((each) => [each, true])) }),
+          run: declare({
+            ...after,
+            ...Object.fromEntries(removed.map((each) => [each, true])),
+            ...(isLate && { subjects: false }),
+          }),
         }
-  if (removed.length === 0) return adding
+  if (removed.length === 0 && !isLate) return adding
+  const late = `Record on the log that ${target} has subjects, although earlier records there lack theirs. eraseSubject() and exportSubject() will succeed and miss those records. Only a retention, or the erasure of their names or partitions, removes them.`
+  const removal = `Record on the log that ${target} no longer has ${listed(removed)}. Programs and commands without the schema can then omit that unnoticed.`
   const removing: Task = {
     action: 'declare',
     target,
     risk: 'destructive',
-    message: `Record on the log that ${target} no longer has ${listed(removed)}. Programs and commands without the schema can then omit that unnoticed.`,
+    message: [...(isLate ? [late] : []), ...(removed.length > 0 ? [removal] : [])].join(' '),
     run: declare(after),
   }
   const message = adding === undefined ? removing.message : `${adding.message} ${removing.message}`

@@ -91,7 +91,7 @@ async function planCreation(log: Cipherlog, declared: CheckedNamespace, { steps 
   refuseMinutes(keep)
   const planned = steps.flatMap(({ circuit }) => circuit ?? [])
   await (await importAccess()).checkNewNamespace(log, wanted, log.view.current.registry, planned)
-  const declaration = planDeclaration(log, declared)
+  const declaration = await planDeclaration(log, declared, { readsData: false })
   const term = wanted.permanentMs && describeTerm(wanted.name, wanted.permanentMs, log.clock.now())
   return {
     ...step,

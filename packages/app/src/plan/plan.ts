@@ -108,7 +108,11 @@ export async function findNewerRegistry({ view }: Cipherlog): Promise<boolean> {
 }
 
 /** Plans on the registry as the connection knows it. */
-export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyrings = {} }: PlanOptions): Promise<Tasks> {
+export async function planTasks(
+  log: Cipherlog,
+  schema: CheckedSchema,
+  { keyrings = {}, data, signal }: PlanOptions,
+): Promise<Tasks> {
   const held = new Map(Object.entries(keyrings))
   for (const [label, keyring] of held) {
     grantsOfClient(schema, label)
@@ -126,7 +130,9 @@ export async function planTasks(log: Cipherlog, schema: CheckedSchema, { keyring
   for (const declared of schema.namespaces.values()) await planNamespace(log, declared, plan)
   // Only here, because no program needs a declaration to start. The creation of a namespace includes its own.
   for (const [name, declared] of schema.namespaces) {
-    const step = log.view.current.registry.namespace(name) && planDeclaration(log, declared)
+    const step =
+      log.view.current.registry.namespace(name) &&
+      (await planDeclaration(log, declared, { readsData: data !== false, signal }))
     if (step !== undefined) plan.steps.push(step)
   }
   for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
