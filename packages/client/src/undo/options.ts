@@ -59,8 +59,8 @@ export interface NameNotUndone {
 }
 
 /**
- * The work of an undo. A restored value keeps its earlier subject and expiry, or the present subject if it had none. A name is deleted if
- * its earlier value is erased or has expired by now. The records of files stay unchanged.
+ * The work of an undo. A restored value keeps its earlier subject and expiry, also `subject: null`. If it merely lacked a subject, it gets the
+ * present one. A name is deleted if its earlier value is erased or has expired by now. The records of files stay unchanged.
  */
 export interface UndoPlan {
   readonly changes: readonly UndoneName[]

@@ -152,10 +152,10 @@ class Undo {
     const keepLater = () => leave(later === 'keep', 'later', 'was written again later')
     if (typeof earlier === 'string')
       return isLater && later === 'keep' ? keepLater() : leave(skipMissing, 'missing', `had a value that ${earlier}`)
-    // Without the subject of the present value, the erasure of that subject would no longer reach the name.
+    // A value that merely lacked a subject takes the present one, whose erasure would otherwise no longer reach the name.
     const restored =
       earlier !== undefined && (earlier.expiresAt ?? Infinity) > this.#now
-        ? { ...earlier, subjectId: earlier.subjectId ?? present?.subjectId }
+        ? { ...earlier, subjectId: earlier.subjectId ?? (earlier.withoutSubject ? undefined : present?.subjectId) }
         : undefined
     if (isSame(present, restored)) return void this.#unchanged++
     if (isLater && later !== 'overwrite') return keepLater()

@@ -99,6 +99,15 @@ test('a value that had no subject on purpose comes back so, and one that merely 
   expect(await orders.get('lacking')).not.toHaveProperty('withoutSubject')
 })
 
+test("a value that had no subject on purpose does not keep the mistake's subject, whose erasure would destroy it", async () => {
+  const { log, orders, mistake } = await started()
+  await orders.put('firm', 1, { subject: null })
+  const undo = await mistake(() => orders.put('firm', 0, { subject: 'ada' }))
+  await undo()
+  await log.eraseSubject('ada')
+  expect(await orders.get('firm')).toMatchObject({ value: 1, withoutSubject: true })
+})
+
 test('no erased or expired value comes back', async () => {
   const { log, orders, clock, state, mistake } = await started()
   await orders.put('expired', 1, { expiresIn: '1m' })
