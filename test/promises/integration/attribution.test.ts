@@ -1,5 +1,5 @@
 /** A write says who has made it, and why. */
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -222,6 +222,15 @@ test('the command takes both options, shows them, and exports and audits such re
     'events.who=text:@by',
   )
   expect(query).toMatchObject({ code: 0, out: expect.stringContaining('staff-9') })
+  const saidInExport = String.raw`"cipherlog.by":"staff-9","cipherlog.reason":"line\nfeed"`
+  const plain = join(folder, 'plain.jsonl')
+  await cipherlog('put', 'notes', 'd', '1', ...options)
+  expect((await cipherlog('export', 'notes')).out).toContain(saidInExport)
+  await cipherlog('export', 'events', '--out', plain)
+  expect(readFileSync(plain, 'utf8')).toContain(saidInExport)
+  await cipherlog('namespaces', 'create', 'copies', '--machine', 'log')
+  expect(await cipherlog('import', 'copies', plain)).toMatchObject({ code: 0 })
+  expect((await cipherlog('export', 'copies')).out).not.toContain('staff-9')
   expect(await cipherlog('export', 'events', '--self-contained', '--out', exported)).toMatchObject({
     code: 0,
   })

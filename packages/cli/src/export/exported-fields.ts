@@ -6,12 +6,14 @@ import { fromHex, nearest } from '@cipherlog/core'
 import { isFields, nameAmong, readTime } from '@cipherlog/value/fields'
 import {
   addedPrefix,
+  byField,
   expiryField,
   isAdded,
   mapLeaves,
   nameField,
   partitionField,
   positionField,
+  reasonField,
   subjectField,
   tagsField,
   timeField,
@@ -23,7 +25,16 @@ import {
 
 /** These count in every file, whether an export has written it or not. */
 const attributeFields = [partitionField, tagsField, expiryField, subjectField]
-const reservedFields = [...attributeFields, positionField, nameField, timeField, typesField, valueField]
+const reservedFields = [
+  ...attributeFields,
+  positionField,
+  nameField,
+  timeField,
+  byField,
+  reasonField,
+  typesField,
+  valueField,
+]
 
 export function isExported(value: Value): value is ExportedFields {
   return isFields(value) && Object.hasOwn(value, positionField)

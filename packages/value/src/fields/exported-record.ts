@@ -2,6 +2,7 @@
  * The exported form of a record: its own fields, and beside them `cipherlog.position`, `cipherlog.time` and the like.
  * A record that has no fields is stored in `cipherlog.value`. An import turns them back into the same record.
  */
+import type { Attribution } from '../attribution.ts'
 import type { Value } from '../content.ts'
 import { csvCell } from './csv-cells.ts'
 import { isFields } from './field-finder.ts'
@@ -13,6 +14,8 @@ export const addedPrefix = 'cipherlog.'
 export const positionField = `${addedPrefix}position`
 export const nameField = `${addedPrefix}name`
 export const timeField = `${addedPrefix}time`
+export const byField = `${addedPrefix}by`
+export const reasonField = `${addedPrefix}reason`
 export const partitionField = `${addedPrefix}partition`
 export const tagsField = `${addedPrefix}tags`
 export const expiryField = `${addedPrefix}expiresAt`
@@ -29,7 +32,7 @@ export interface Attributes {
   readonly subjectId?: string | undefined
 }
 
-interface Described extends Attributes {
+interface Described extends Attributes, Attribution {
   readonly position: string
   readonly time?: string
   readonly name?: string
@@ -39,7 +42,7 @@ interface Described extends Attributes {
 export const isAdded = (field: string): boolean => field.startsWith(addedPrefix)
 
 export function exportedFields(
-  { position, time, name, partition, tags, expiresAt, subjectId }: Described,
+  { position, time, by, reason, name, partition, tags, expiresAt, subjectId }: Described,
   value: Value,
 ): ExportedFields {
   const hasFields = isFields(value) && !Object.keys(value).some(isAdded)
@@ -47,6 +50,8 @@ export function exportedFields(
     ...(name === undefined ? {} : { [nameField]: name }),
     [positionField]: position,
     ...(time === undefined ? {} : { [timeField]: time }),
+    ...(by === undefined ? {} : { [byField]: by }),
+    ...(reason === undefined ? {} : { [reasonField]: reason }),
     ...(partition === undefined ? {} : { [partitionField]: partition }),
     ...(tags === undefined ? {} : { [tagsField]: tags }),
     ...(expiresAt === undefined ? {} : { [expiryField]: new Date(expiresAt).toISOString() }),

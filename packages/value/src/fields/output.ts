@@ -3,6 +3,7 @@ export { csvCell, withFormulas } from './csv-cells.ts'
 export {
   addedPrefix,
   csvTable,
+  byField,
   expiryField,
   exportedFields,
   isAdded,
@@ -10,6 +11,7 @@ export {
   nameField,
   partitionField,
   positionField,
+  reasonField,
   subjectField,
   tagsField,
   timeField,

@@ -284,7 +284,7 @@ async function* records(
   found.erased = 0
   for await (const entry of readerOf(log, namespace, selected).watch({ ...range, caughtUp: true })) {
     if (entry.caughtUp === true) break
-    const { verdictName, op, position, logTime, client, value, problem, partition, tags, subjectId } = entry
+    const { verdictName, op, position, logTime, client, value, problem, partition, tags, subjectId, by, reason } = entry
     if (verdictName !== 'applied' || op !== 'append') continue
     if (problem === 'ERR_ERASED') found.erased++
     // A proven stream delivers only those losses that the user has accepted.
@@ -293,7 +293,8 @@ async function* records(
     if (value === undefined) continue
     found.records++
     found.last = entry.resume
-    yield exportedFields({ position, time: new Date(logTime).toISOString(), partition, tags, subjectId }, value)
+    const time = new Date(logTime).toISOString()
+    yield exportedFields({ position, time, by, reason, partition, tags, subjectId }, value)
   }
 }
 
@@ -309,11 +310,11 @@ async function* values(
   found: Found,
 ): AsyncGenerator<ExportedFields> {
   const { isPartitionOfFiles } = await import('@cipherlog/value/file-manifest')
-  for await (const { name, position, value, partition, expiresAt, subjectId } of listed) {
+  for await (const { name, position, value, partition, expiresAt, subjectId, by, reason } of listed) {
     found.records++
     found.hasFiles ||= isPartitionOfFiles(partition ?? '')
     yield exportedFields(
-      { position, name, partition: allPartitions ? partition : undefined, expiresAt, subjectId },
+      { position, by, reason, name, partition: allPartitions ? partition : undefined, expiresAt, subjectId },
       value,
     )
   }

@@ -17,6 +17,8 @@ export function csvOf(records: readonly OpenedRecord[], caveat?: string, areWrit
     const described = {
       position,
       time: new Date(logTime).toISOString(),
+      by,
+      reason,
       partition,
       tags,
       ...(name !== undefined && { name }),
@@ -25,8 +27,8 @@ export function csvOf(records: readonly OpenedRecord[], caveat?: string, areWrit
     const fresh = Object.keys(flat).filter((field) => !isAdded(field) && !fields.has(field))
     const own =
       fields.size + fresh.length <= csvFieldsMax ? flat : { ...exportedFields(described, {}), [valueField]: value }
-    const further = Object.entries({ ...(areWrites && { namespace, op, by, reason }), caveat }).flatMap(
-      ([field, text]) => (text === undefined ? [] : [[`cipherlog.${field}`, text] as const]),
+    const further = Object.entries({ ...(areWrites && { namespace, op }), caveat }).flatMap(([field, text]) =>
+      text === undefined ? [] : [[`cipherlog.${field}`, text] as const],
     )
     const row = { ...own, ...Object.fromEntries(further) }
     for (const field of Object.keys(row)) (isAdded(field) ? added : fields).add(field)
