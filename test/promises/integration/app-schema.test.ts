@@ -132,6 +132,7 @@ test('sql without options has the kv and log namespaces, but no files and no ent
   const { out, err } = await command(
     'sql',
     'select count(*) n from people, pay where exists (select 1 from audit)',
+    '--all-partitions',
     '--format',
     'csv',
   )
@@ -203,8 +204,9 @@ test('a program that connects with a secret loads no code of nodes', async () =>
   const env = { ...process.env, CIPHERLOG_SECRET: (await apply(schema, '--secret', 'api')).out }
   const { stderr } = await promisify(execFile)(process.execPath, words, { env })
   const loaded = new Set(Array.from(stderr.matchAll(/\/packages\/(\w+)\/src\//g), ([, name]) => name))
-  const ofClients = ['app', 'client', 'api', 'common', 'registry', 'merkle', 'format', 'crypto', 'core']
-  expect([...loaded].toSorted()).toEqual(ofClients.toSorted())
+  expect([...loaded].toSorted().join(' ')).toBe(
+    'api app client common core crypto format merkle operator registry sql value',
+  )
 })
 
 test('an older deployment is warned against applying its schema', async () => {
@@ -266,16 +268,15 @@ test('a client that may only write is told how to put in a transaction without r
   }
 })
 
-test('the command that a refused secret names revokes the client, and rotates its keys', async () => {
+test('the command that a refused secret names gives the client a new secret', async () => {
   const declared: Schema = { namespaces: { leads: { machine: 'kv' } }, clients: { desk: { read: ['leads'] } } }
   await apply(declared, '--secret', 'desk')
   rmSync(join(local, 'client-desk.keyring'))
-  const [, advice] = /`cipherlog (clients revoke .*?)`/.exec((await apply(declared, '--secret', 'desk')).err)!
-  expect(await command(...advice!.split(' '))).toMatchObject({ code: 0 })
-  expect(await apply(declared, '--secret', 'desk')).toMatchObject({
-    code: 0,
-    err: expect.not.stringContaining('opens new values'),
-  })
+  const [, advice] = /`cipherlog (clients replace .*?) FILE`/.exec((await apply(declared, '--secret', 'desk')).err)!
+  const file = join(local, 'desk-2.secret')
+  expect(await command(...advice!.split(' '), file)).toMatchObject({ code: 0 })
+  const desk = await opened(declared, { secret: readFileSync(file, 'utf8') })
+  expect(await desk.kv('leads').get('none')).toBeUndefined()
 })
 
 test('--out writes a private file, keeps it when the command is repeated, and overwrites nothing', async () => {
