@@ -49,6 +49,7 @@ import { PolicyChainCheck } from './policy-chain-check.ts'
 import { replay, type ReplayOptions, type ReplayResult } from './replay.ts'
 import type { OlderGeneration, ReplayTools } from './replay-leaf.ts'
 import { Remarks, type AuditReport } from './report.ts'
+import { explainByLaterLeaves, type LaterAudit } from './running-node/later-leaves.ts'
 import { ReplayStore } from './store/replay-store.ts'
 import { reportRestores } from './timeline/restores.ts'
 import { Timeline } from './timeline/timeline.ts'
@@ -131,6 +132,7 @@ export const auditOptions: OptionsOf<AuditOptions> = {
 /**
  * Audits a trail. Every fault of the trail, however hostile, is in the report.
  * @throws {@link CipherlogError} `ERR_AUDIT_SOURCE` if the trail cannot be listed; `ERR_PROOF_*` if the verifier fails;
+ *   `ERR_NOT_PUBLISHED` if a running node has zeroed bodies and its newer leaves could not be checked, so try again;
  *   `ERR_INVARIANT` if this software contradicts itself.
  */
 export async function auditTrail(source: TrailSource, options: AuditOptions): Promise<AuditReport> {
@@ -256,8 +258,12 @@ interface Unsigned {
   readonly passesLosses?: boolean | undefined
 }
 
-interface Audited {
-  readonly report: AuditReport
+interface Second {
+  /** The bodies of the audit for which this one looks at newer leaves. That audit reports the verdicts on them. */
+  readonly first?: ErasedBodies
+}
+
+interface Audited extends LaterAudit {
   readonly trusted: TrustedTree | undefined
   readonly replayed: ReplayResult | undefined
   readonly groups: AuditedGroups | undefined
@@ -268,7 +274,7 @@ interface Audited {
 async function audit(
   store: ReplayStore,
   source: TrailSource,
-  options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch,
+  options: AuditOptions & Watchers & Unsigned & HeadsOnly & OnBatch & Second,
   isRebuild = false,
 ): Promise<Audited> {
   const { trustPolicy, earlier = [], machines = [], olderGenerations = [] } = options
@@ -280,7 +286,7 @@ async function audit(
   const tools: ReplayTools = { verifier, signatures, machines, headsOnly, onBatch, acceptsEarlyErasure }
   const remarks = new Remarks(options.onRemark)
   const reader = await TrailReader.open(source, remarks, tools.headsOnly)
-  const erased = new ErasedBodies(store.scratch, losses)
+  const erased = new ErasedBodies(store.scratch, losses, options.first)
   const [timeline, gaps] = [new Timeline({ counted: new TableMap<true>(store.scratch.create()) }), new Gaps()]
   const collected = { erased, timeline, gaps }
   const tally = newTally(collected)
@@ -354,22 +360,61 @@ async function audit(
   // In a cluster with many logs, groups may have erased values that are stored in the root log.
   const hasGroups = tally.leaves['checkpoints of groups'] !== undefined
   const isWhole = !hasGroups || [...(groups?.values() ?? [])].every(({ report }) => report.treeSize > 0)
+  const lacksTrails = !isWhole || (hasGroups && groups === undefined)
+  const areLeavesProven = () =>
+    trusted !== undefined && remarks.problems.every(({ code }) => problemsOfProvenLeaves.has(code))
   erased.retention.seeTime(options.now?.() ?? 0)
-  const erasedCount = erased.finish(remarks, !isWhole || (hasGroups && groups === undefined), hasGroups, timeline)
+  // A state is restored at its checkpoint, so no later leaf counts for a rebuild.
+  if (!isRebuild && headsOnly !== true && !lacksTrails && areLeavesProven()) {
+    await explainByLaterLeaves(erased, remarks, {
+      root: source,
+      groups: options.groups ?? [],
+      hasGroups,
+      trustPolicy,
+      auditHeads: (root, ofGroups, policy) =>
+        audit(new ReplayStore(store.scratch), root, {
+          ...secondOptions(options, ofGroups, erased),
+          trustPolicy: policy,
+        }),
+    })
+  }
+  const erasedCount = options.first === undefined ? erased.finish(remarks, lacksTrails, hasGroups, timeline) : 0
   const counts = groups && transactions.finish(endsOfGroups(replayed!, groups), remarks)
   // A replay that only finds the groups has recomputed too little to count.
   const all = [...generations, { tally, replayed }].map((each) => (isFilesOnly ? { tally: each.tally } : each))
-  const isProven = trusted !== undefined && remarks.problems.every(({ code }) => problemsOfProvenLeaves.has(code))
   const found = {
     ...report(trustPolicy, trusted, all, remarks),
     erased: erasedCount,
     ...(erased.losses.lost.length > 0 && { lostValues: erased.losses.lost }),
     ...(counts && { transactions: counts }),
-    timeline: isProven ? timeline.take(gaps.lacksLogs) : [],
+    timeline: areLeavesProven() ? timeline.take(gaps.lacksLogs) : [],
   }
   const results = [replayed, ...[...(groups?.values() ?? [])].map(({ result }) => result)]
   store.isRestorable = found.valid && !isFilesOnly && results.every((result) => result?.isRestorable === true)
-  return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests }
+  return { report: withGroups(found, groups), trusted, replayed, groups, wrapDigests, erased, hasGroups, lacksTrails }
+}
+
+/** The options for an audit of newer trails. The caller's watchers see only its progress. */
+function secondOptions(
+  options: AuditOptions,
+  groups: readonly TrailSource[],
+  first: ErasedBodies,
+): AuditOptions & HeadsOnly & Second {
+  const { trustPolicy, verifier, signatures, machines, olderGenerations, replay, now, acceptedLosses, onProgress } =
+    options
+  const earlier = [...first.audited].flatMap(([origin, { hasEnded, ...seen }]) => (hasEnded ? [] : { origin, ...seen }))
+  const same = {
+    trustPolicy,
+    verifier,
+    signatures,
+    machines,
+    olderGenerations,
+    replay,
+    now,
+    acceptedLosses,
+    onProgress,
+  }
+  return { ...same, groups, earlier, headsOnly: true, first }
 }
 
 /** After any other problem, a host may have invented the entries of the timeline. */

@@ -26,6 +26,7 @@ import {
   type BodyVerdict,
   type CommandBundle,
   type ListedErasures,
+  type Seen,
   type VerifiedLeaf,
 } from '@cipherlog/format'
 import { abortedIn } from '@cipherlog/format/decisions'
@@ -87,7 +88,14 @@ export class ErasedBodies {
   readonly leftOutFrom = new Map<string, number>()
   /** The logs that may have continued while they were read. */
   readonly liveOrigins = new Set<string>()
+  /** By origin: the checkpoint up to which a log was read. The root log names the end of one that `hasEnded`. */
+  readonly audited = new Map<string, Seen & { readonly hasEnded: boolean }>()
   readonly #missing: TableList<MissingBody>
+  /** By origin and leaf: the commands whose zeros only leaves after the checkpoint could explain. */
+  readonly #marked: TableMap<number[]>
+  /** By position: the reasons that such leaves have given. */
+  readonly #laterReasons: TableMap<BodyVerdict | 'discarded'>
+  readonly #first: ErasedBodies | undefined
   /** By origin and leaf: what has become of each prepare that lacks a body. */
   readonly #prepares: TableMap<'open' | 'aborted' | 'committed'>
   /** By digest: the leaves of those prepares. */
@@ -129,8 +137,12 @@ export class ErasedBodies {
 
   readonly losses: AcceptedLosses
 
-  constructor(tables = memoryTables, losses = new AcceptedLosses()) {
+  /** @param first - for a second audit, which reads no bodies. The bodies that the first one has marked count as zeros. */
+  constructor(tables = memoryTables, losses = new AcceptedLosses(), first?: ErasedBodies) {
     this.losses = losses
+    this.#first = first
+    this.#marked = new TableMap(tables.create())
+    this.#laterReasons = new TableMap(tables.create())
     this.#missing = new TableList(tables.create())
     this.#prepares = new TableMap(tables.create())
     this.#preparedAt = new TableMap(tables.create())
@@ -209,10 +221,15 @@ export class ErasedBodies {
     if (verdict === verdicts.applied || verdict === verdicts.quarantined) {
       const prepare = this.#preparedAt.get(toHex(sha256(signed)))
       if (prepare !== undefined) this.#endPrepare(prepare, 'committed')
-    } else if (verdict === verdicts.prepared && bodies.includes('zeros')) {
+    } else if (verdict === verdicts.prepared && this.#zerosIn(leaf, bodies).length > 0) {
       this.#preparedAt.set(toHex(sha256(signed)), leaf)
       this.#prepares.set(`${this.origin}#${leaf}`, 'open')
     }
+  }
+
+  #zerosIn(leaf: number, bodies: VerifiedLeaf['bodies']): readonly number[] {
+    if (this.#first === undefined) return commandsWith(bodies, 'zeros')
+    return this.#first.#marked.get(`${this.origin}#${leaf}`) ?? []
   }
 
   #endPrepare(leaf: number, outcome: 'aborted' | 'committed'): void {
@@ -223,7 +240,7 @@ export class ErasedBodies {
   #seeBundle(leaf: number, { generation, heads }: CommandBundle, { decided, bodies, logTime }: VerifiedLeaf): void {
     this.#generation = generation
     this.retention.seeTime(logTime)
-    for (const command of commandsWith(bodies, 'zeros')) {
+    for (const command of this.#zerosIn(leaf, bodies)) {
       const { namespace, op, envelope, args } = heads[command]!
       // The stored key of an append is its partition. Neither a later append nor the erasure of a key removes it.
       const key = op === appendOperation ? undefined : heads[command]!.key
@@ -292,12 +309,15 @@ export class ErasedBodies {
    * @returns the number of erased bodies.
    */
   finish(remarks: Remarks, lacksTrails: boolean, hasGroups = false, timeline?: Timeline): number {
-    let [erased, expired] = [0, 0]
+    let [erased, expired, explainedLater] = [0, 0, 0]
     for (const missing of this.#missing) {
       if (this.#isDiscarded(missing)) continue
       const { origin, generation, leaf, command, namespace } = missing
-      const position = `${origin}#${leaf}.${command}`
-      const verdict = this.#judge(missing, hasGroups)
+      const position = positionOf(missing)
+      const laterReason = this.#laterReasons.get(position)
+      if (laterReason === 'discarded') continue
+      if (laterReason !== undefined) explainedLater++
+      const verdict = laterReason ?? this.#judge(missing, hasGroups)
       // No two logs of a cluster have the same generation.
       const where = generation === 0 ? `leaf ${leaf}` : `generation ${generation}, leaf ${leaf}`
       if (verdict === 'erased') erased++
@@ -333,7 +353,36 @@ export class ErasedBodies {
       const message = `${erased} ${erased === 1 ? 'record was' : 'records were'} erased and could not be checked again.`
       remarks.finding('erased', 'this log', message)
     }
+    if (explainedLater > 0) {
+      const message = `Leaves after the checkpoint account for ${explainedLater} of the records that are gone. Those leaves were audited without their bodies.`
+      remarks.finding('erased', 'this log', message)
+    }
     return erased
+  }
+
+  /**
+   * Marks the bodies that {@link finish} would report as problems, for a second audit.
+   * @returns the position of the first one.
+   */
+  markUnexplained(hasGroups: boolean): string | undefined {
+    let first: string | undefined
+    for (const missing of this.#missing) {
+      const { origin, leaf, command } = missing
+      if (isBodyGone(this.#judge(missing, hasGroups)) || leaf >= (this.leftOutFrom.get(origin) ?? Infinity)) continue
+      if (this.#mayBeAborted(missing) || this.losses.isNamed(positionOf(missing))) continue
+      this.#marked.set(`${origin}#${leaf}`, [...(this.#marked.get(`${origin}#${leaf}`) ?? []), command])
+      first ??= positionOf(missing)
+    }
+    return first
+  }
+
+  /** Takes the reasons for the marked bodies from a second audit, which must have been valid. */
+  takeReasons(later: ErasedBodies, hasGroups: boolean): void {
+    for (const missing of later.#missing) {
+      const verdict = later.#judge(missing, hasGroups)
+      if (!isBodyGone(verdict)) continue
+      this.#laterReasons.set(positionOf(missing), later.#isDiscarded(missing) ? 'discarded' : verdict)
+    }
   }
 
   /** The bodies that {@link finish} would report as problems now. */
@@ -433,6 +482,7 @@ export class ErasedBodies {
   }
 }
 
+const positionOf = ({ origin, leaf, command }: MissingBody): string => `${origin}#${leaf}.${command}`
 const keyName = (namespace: string, key: Uint8Array): string => `${namespace} ${toHex(key)}`
 const partitionName = (namespace: string, id: Uint8Array): string => `${keyName(namespace, id)}*`
 const partitionIdIn = (name: string): Uint8Array => fromHex(name.slice(name.lastIndexOf(' ') + 1, -1))

@@ -50,6 +50,7 @@ export async function checkFiles(
   const { origin, size, rootHash } = trusted.checkpoint
   const { tail } = trusted
   tally.erased.origin = origin
+  tally.erased.audited.set(origin, { treeSize: size, rootHash, hasEnded: tally.keptSize < Infinity })
   if (reader.isLive) tally.erased.liveOrigins.add(origin)
   reader.onRead = (leaf) => tally.erased.losses.withoutRemains(origin, leaf)
   if (tail !== undefined) {

@@ -46,6 +46,7 @@ export function trailDirectory(directory: string): TrailSource {
   let held = new Map<string, Uint8Array>()
   const packBytes = new Map<string, number>()
   return {
+    reopen: () => Promise.resolve(trailDirectory(directory)),
     async list(options = {}) {
       refuseUnknownOptions('list', options, { runs: true })
       const { runs = false } = options

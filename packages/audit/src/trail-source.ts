@@ -26,6 +26,11 @@ export interface TrailSource {
   /** The log may continue while it is read, so a file can be newer than the checkpoint. */
   readonly isLive?: boolean
   /**
+   * Returns a new source for the present state of a log that may continue. If the audited checkpoint does not explain a body that
+   * is zeros, the audit looks there for an erasure that came while it was reading.
+   */
+  reopen?(): Promise<TrailSource>
+  /**
    * All files, in any order. With `runs`, the source may name many files by one entry, so that the list stays short for a trail of
    * any length. A file's own entry takes precedence over a run.
    * @throws {@link CipherlogError} `ERR_AUDIT_SOURCE` if there is nothing to audit.

@@ -45,6 +45,7 @@ export async function withArchive(
     })
   }
   return {
+    ...(here.reopen && { reopen: async () => withArchive(await here.reopen!(), directory, onDamage) }),
     async list(options) {
       const listed = (await here.list(options)).filter(({ path }) => path !== archiveMarkerPath)
       const full = new TileRuns()

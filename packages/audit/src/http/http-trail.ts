@@ -90,6 +90,10 @@ class HttpTrail implements TrailSource {
     this.#options = options
   }
 
+  reopen(): Promise<TrailSource> {
+    return Promise.resolve(new HttpTrail(this.#url, this.#options, this.#mirrored))
+  }
+
   /** Always returns the same snapshot. */
   async list({ runs = false } = {}): Promise<readonly TrailFile[]> {
     const files = await (this.#files ??= this.#list())

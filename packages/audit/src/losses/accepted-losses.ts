@@ -32,6 +32,10 @@ export class AcceptedLosses {
     this.#acceptsAll = acceptsAll
   }
 
+  isNamed(position: string): boolean {
+    return this.#positions.has(position)
+  }
+
   /** Records a lost value. @returns whether it is accepted. */
   see(position: string): boolean {
     const [isAccepted, hasRoom] = [this.#positions.has(position), this.lost.length < listedMax]
