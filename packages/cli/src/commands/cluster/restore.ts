@@ -10,6 +10,13 @@ import { confirm } from '../../session/confirm.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { displayOn } from '../../terminal/recovery-display.ts'
 
+const aboutResult = `
+With --json, \`revocations\` and \`settings\` list the later changes as \`repeated\`
+and \`notRepeated\`. \`mayHaveReturned\` names the kinds of changes that no source
+shows after the time \`searchedUntil\`, and \`permanentLosses\` what permanent logs
+lose. \`receiptGrowthBytes\` and \`addsTail\` give the cost of repeating erasures.
+`
+
 export function addRestore(program: CliCommand): void {
   program
     .command('restore')
@@ -59,6 +66,7 @@ export function addRestore(program: CliCommand): void {
       '--yes',
       'accept that permanent logs lose events, that unknown erasures and revocations are undone, and that the sources are over 30 days old',
     )
+    .addHelpText('after', aboutResult)
     .handle(async (context, paths: string[], request: RestoreRequest) => {
       noteTimes(context.output, { until: request.until })
       const profile = await readProfile(context.directory)
