@@ -108,6 +108,17 @@ test("a value that had no subject on purpose does not keep the mistake's subject
   expect(await orders.get('firm')).toMatchObject({ value: 1, withoutSubject: true })
 })
 
+test("a person's value comes back although the subject to whom the mistake gave it is erased", async () => {
+  const { log, orders, state, mistake } = await started()
+  await orders.put('order', 1, { subject: 'cy' })
+  const undo = await mistake(() => orders.put('order', 0, { subject: 'ada' }))
+  await log.eraseSubject('ada')
+  expect((await undo()).left).toEqual([])
+  expect(await state()).toEqual({ order: 1 })
+  await log.eraseSubject('cy')
+  expect(await state()).toEqual({})
+})
+
 test('no erased or expired value comes back', async () => {
   const { log, orders, clock, state, mistake } = await started()
   await orders.put('expired', 1, { expiresIn: '1m' })
