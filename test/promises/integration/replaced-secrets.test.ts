@@ -129,7 +129,9 @@ test("the answer to a theft names the thief's erasures, and an undo does not gue
   await orders.put('k', {})
   await orders.erase('k')
   expect(await cipherlog('clients replace kiosk --stolen --out ~kiosk-2')).toMatch(/“kiosk” erased \d names? of orders/)
-  const { code, err } = await attempt('undo orders --since 1h --client kiosk --dry-run')
+  const { code, err } = await attempt(
+    `undo orders --since 2026-01-01T00:00Z --until ${new Date().toISOString()} --client kiosk --dry-run`,
+  )
   expect([code, err]).toEqual([2, expect.stringMatching(/2 clients have had the label kiosk.*revoked/)])
 })
 
