@@ -37,6 +37,8 @@ import { published } from './rich-trail.ts'
 
 type Files = ReadonlyMap<string, Uint8Array>
 
+const blinded = (name: string, nameKey: number) => Uint8Array.of(nameKey, ...opaque(`key ${name}`, 32))
+
 /** The root log has four of alice's records before the groups begin. */
 async function history() {
   const { cluster, root, group, writer: alice, envelope } = await firstGroup()
@@ -51,10 +53,12 @@ async function history() {
   async function erase(log: LedgerDriver, names: string[], subjects: string[] = []): Promise<void> {
     const dpo = new Writer(cluster, 'dpo', log.ledger)
     await log.apply(opening(dpo, log, (session += 10)))
-    const ofNames = names.map((name) => dpo.command({ ...head, key: opaque(`key ${name}`, 33) }, {}))
+    const ofNames = names.map((name) => dpo.command({ ...head, key: blinded(name, 1) }, {}))
     const ofSubject = (name: string) =>
-      dpo.command({ ...head, args: encode(commandArguments, { subject: utf8(name) }) }, {})
-    await log.apply(dpo.bundle([...ofNames, ...subjects.map(ofSubject)]))
+      [1, 2].map((nameKey) =>
+        dpo.command({ ...head, args: encode(commandArguments, { subject: blinded(name, nameKey) }) }, {}),
+      )
+    await log.apply(dpo.bundle([...ofNames, ...subjects.flatMap(ofSubject)]))
     await log.mark()
   }
   const added = cluster.addClient('dpo', [{ namespaces: '*', operations: ['erase'] }])
@@ -158,8 +162,8 @@ test('the timeline names erasers, revoked writers and the restore, without backu
     'A restore erased 1 subject in all namespaces.',
     expect.stringMatching(/^Operators restored the cluster from a backup\. Generation \d continues after \d+ leaves/),
     `Revokes ${alice.slice(0, 8)}: “stolen”. It had written 3 records in orders and 2 records in revenue.`,
-    '“dpo··” erased 1 subject of events and orders.',
     '“dpo··” erased 3 names of orders, until 2023-11-14T23:01:00Z.',
+    '“dpo··” erased at most 2 subjects of events and orders. One subject can count once for each of 2 name keys.',
   ])
   expect(timeline.find(({ kind }) => kind === 'revocation')).toMatchObject({
     client: { id: alice },

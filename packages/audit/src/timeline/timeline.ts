@@ -18,6 +18,7 @@ import {
   type KeyOperation,
   type VerifiedLeaf,
 } from '@cipherlog/format'
+import { nameKeyVersionOf } from '@cipherlog/format/name-key'
 import {
   checkOperation,
   claimOperation,
@@ -76,6 +77,8 @@ interface Erasures extends Moment, Pick<ErasureEntry, 'erases' | 'count' | 'unti
   readonly client: string | undefined
   readonly namespace: string | undefined
   readonly keyset: string | undefined
+  /** The versions of the name key that have blinded the ids. Nothing links the ids of one name under two versions. */
+  readonly nameKeys: ReadonlySet<number | undefined>
 }
 
 const dayMs = 86_400_000
@@ -226,7 +229,8 @@ export class Timeline {
     this.#count(isKnownBuiltIn ? name : ownName)
     const found = { ...at, ...by, until: at.logTime, count: isNew ? 1 : 0 }
     const partitionIds = erases === 'partition' ? [id] : []
-    this.#erasures.set(key, merged(this.#erasures.get(key), { ...found, partitionIds }))
+    const nameKeys = new Set([nameKeyVersionOf(erased)])
+    this.#erasures.set(key, merged(this.#erasures.get(key), { ...found, partitionIds, nameKeys }))
   }
 
   #count(name: string): void {
@@ -291,7 +295,7 @@ export class Timeline {
     this.#erasures.clear()
     // A monitor has reported the others before.
     const fresh = [...byKeyset.values()].filter(({ count }) => count > 0)
-    return fresh.map(({ client, namespace, keyset, ...facts }) => {
+    return fresh.map(({ client, namespace, keyset, nameKeys, ...facts }) => {
       // The command that erases a subject names any one namespace of its keyset.
       const ofKeyset =
         keyset === undefined ? [] : this.#namespacesOf(keyset, ({ createdAt }) => createdAt <= facts.until)
@@ -301,7 +305,11 @@ export class Timeline {
         namespaces.length === 0 ? 'in all namespaces' : `of ${listed(namespaces.map((name) => shownName(name)))}`
       const last =
         facts.count > 1 && timeOf(facts.until) !== timeOf(facts.logTime) ? `, until ${timeOf(facts.until)}` : ''
-      const says = `${who} erased ${counted(facts.count, facts.erases)} ${where}${last}.`
+      const erased = `${counted(facts.count, facts.erases)} ${where}${last}`
+      const says =
+        facts.count > 1 && nameKeys.size > 1
+          ? `${who} erased at most ${erased}. One ${facts.erases} can count once for each of ${nameKeys.size} name keys.`
+          : `${who} erased ${erased}.`
       return { kind: 'erasure', ...facts, namespaces, ...(client && { client: this.#clientOf(client) }), says }
     })
   }
@@ -323,6 +331,7 @@ function merged(a: Erasures | undefined, b: Erasures): Erasures {
     ...(compareMoments(a, b) < 0 ? a : b),
     until: Math.max(a.until, b.until),
     count: a.count + b.count,
+    nameKeys: a.nameKeys.union(b.nameKeys),
     partitionIds: [...new Set([...a.partitionIds, ...b.partitionIds])].sort().slice(0, partitionIdsMax),
   }
 }
