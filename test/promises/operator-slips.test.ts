@@ -77,9 +77,10 @@ test('a restore refuses a clock that is a year ahead of its sources, and changes
     const now = Date.now
     using _ = vi.spyOn(Date, 'now').mockImplementation(() => now() + 366 * 86_400_000)
     const io = testIo({ CIPHERLOG_PASSPHRASE: passphrase })
-    expect(await run(['--dir', join(folder, 'cluster'), ...restore], io)).toBe(exitCodes.usage)
+    expect(await run(['--dir', join(folder, 'cluster'), ...restore, '--yes'], io)).toBe(exitCodes.usage)
     expect(io.err()).toContain('Correct the clock')
     expect((await cipherlog(...restore, '--dry-run')).notes).toContain('Correct the clock')
+    expect((await cipherlog(...restore, '--dry-run', '--trust-clock')).notes).not.toContain('Correct the clock')
   }
   expect(await generation()).toBe(before)
   await cipherlog(...restore)

@@ -38,8 +38,10 @@ export interface RestoreRequest extends Pick<
 > {
   /** Default: one for each of `hosts`, or else as many as the directory lists. */
   readonly nodes?: number | undefined
-  /** Accepts that erased data and revoked rights return if no source knows of them, that permanent logs lose events, and an old source. */
+  /** Accepts that erased data and revoked rights return if no source knows of them, and that permanent logs lose events. */
   readonly yes?: boolean | undefined
+  /** Not a part of `yes`, which scripts give to every restore from a backup. */
+  readonly trustClock?: boolean | undefined
   readonly erasures?: readonly string[] | undefined
   readonly identity?: string | undefined
   readonly force?: boolean | undefined
@@ -147,7 +149,7 @@ async function fromSources(
             },
             onPermanentLosses: options.yes === true ? undefined : (losses) => requireAgreed(session, losses),
             onLeap:
-              options.yes === true
+              options.trustClock === true
                 ? undefined
                 : (newest) => requireRightClock(session, newest, options.dryRun === true),
             onStep: (step) => output.progress(step),
@@ -203,7 +205,7 @@ async function requireRightClock(
   output.progress(undefined)
   const [now, then] = [Date.now(), newest].map((time) => new Date(time).toISOString())
   const loss = `This machine's clock shows ${now}, and the sources end at ${then}. Every value, grant and permanent term that is due by that clock ends for good.`
-  const remedy = 'Correct the clock, or confirm it with --yes.'
+  const remedy = 'Correct the clock, or confirm it with --trust-clock.'
   if (isDryRun) return output.warn(`${loss} ${remedy}`)
   if (!(await confirm(`${loss} Is the clock right?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
 }

@@ -152,7 +152,7 @@ const bridge = () =>
   })
 
 async function restore(): Promise<void> {
-  await me.cli('restore', join(files, 'backup'), '--nodes', '1', '--yes')
+  await me.cli('restore', join(files, 'backup'), '--nodes', '1', '--trust-clock')
   await me.up()
   // The application accepts the loss of the later writes.
   await rm(join(me.path, 'application.memory'))

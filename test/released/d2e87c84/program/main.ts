@@ -210,7 +210,15 @@ await part('a local node', async () => {
 })
 await part('audit', () => me.stopAndAudit())
 await part('restore', async () => {
-  await me.cli('restore', join(files, 'backup'), '--nodes', '1', '--erasures', join(files, 'erasures.txt'), '--yes')
+  await me.cli(
+    'restore',
+    join(files, 'backup'),
+    '--nodes',
+    '1',
+    '--erasures',
+    join(files, 'erasures.txt'),
+    '--trust-clock',
+  )
   await rm(join(me.path, 'application.memory'), { force: true })
   {
     await using shop = await openShop(me.path)

@@ -68,7 +68,7 @@ export function addAuditExport(audit: CliCommand): void {
     )
     .option(
       '--writer-key <hex>',
-      'refuse a self-contained export unless one of these public keys has signed each event; may be repeated',
+      'refuse self-contained records unless one of these public keys has signed each; may be repeated',
       (text, before: readonly Uint8Array[] = []) => [...before, hexBytes(text, 32, '--writer-key')],
     )
     .option(

@@ -62,10 +62,8 @@ export function addRestore(program: CliCommand): void {
       '--allow-running',
       'restore although the old nodes still run on other hosts, as in a rehearsal or on Kubernetes',
     )
-    .option(
-      '--yes',
-      'accept that permanent logs lose events, that unknown erasures and revocations are undone, and that the sources are over 30 days old',
-    )
+    .option('--yes', 'accept that permanent logs lose events, and that unknown erasures and revocations are undone')
+    .option('--trust-clock', "confirm this machine's clock, although the sources are over 30 days old by it")
     .addHelpText('after', aboutResult)
     .handle(async (context, paths: string[], request: RestoreRequest) => {
       noteTimes(context.output, { until: request.until })
