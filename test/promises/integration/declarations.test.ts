@@ -2,7 +2,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run } from '@cipherlog/cli'
-import { Keyring } from '@cipherlog/client'
+import { Cipherlog, Keyring } from '@cipherlog/client'
 import { encodeSecret } from '@cipherlog/operator'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { applySchema, open, planSchema, type Schema } from '../../../packages/app/src/index.ts'
@@ -159,6 +159,10 @@ test.for(['kv', 'log', 'files'] as const)(
       namespaces: { [name]: { machine, subject: () => of } },
     })
     expect((await planSchema(log, schemaOf(late, null))).steps).toMatchObject([{ action: 'declare', risk: 'safe' }])
+    const ofNewForm = { machine, subject: ({ value }) => value.customer }
+    expect((await planSchema(log, { namespaces: { [late]: ofNewForm } })).steps).toMatchObject([
+      { risk: 'destructive' },
+    ])
     await applySchema(log, schemaOf(stated), quiet)
 
     await expect(applySchema(log, schemaOf(late), quiet)).rejects.toMatchObject({
@@ -171,3 +175,15 @@ test.for(['kv', 'log', 'files'] as const)(
     expect((await planSchema(log, schemaOf(late))).steps).toEqual([])
   },
 )
+
+test('a late subject also needs consent if the client cannot read the earlier records', async () => {
+  const { log, profile } = cluster
+  const keyring = new Keyring()
+  const clients = { blind: { read: ['plain'] } }
+  const schemaOf = (letters: object) => ({ namespaces: { plain: { machine: 'kv' }, letters }, clients }) as Schema
+  await applySchema(log, schemaOf({ machine: 'kv' }), { ...quiet, keyrings: { blind: keyring } })
+  await log.kv('letters').put('ada', 1)
+  await using blind = await Cipherlog.connect({ endpoints: profile.endpoints, trustPolicy: log.trustPolicy, keyring })
+  const { steps } = await planSchema(blind, schemaOf({ machine: 'kv', subject }))
+  expect(steps.at(-1)).toMatchObject({ risk: 'destructive', message: expect.stringContaining('no grant or key') })
+})

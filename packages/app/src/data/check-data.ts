@@ -118,40 +118,47 @@ async function sampleSubjects(log: Cipherlog, declared: CheckedNamespace, signal
 }
 
 /**
- * Whether one of the oldest records, including replaced values, lacks the subject that the schema gives it. Records that this client
- * cannot open show nothing.
+ * Looks among the oldest records, including replaced values, for one that lacks the subject that the schema gives it.
+ * @returns `unreadable` if this client cannot tell.
  */
-export async function hasRecordsWithoutSubject(
+export async function findRecordWithoutSubject(
   log: Cipherlog,
   declared: CheckedNamespace,
   signal: AbortSignal | undefined,
-): Promise<boolean> {
+): Promise<'found' | 'unreadable' | 'none'> {
   const { machine, wanted } = declared
   const check = new NamespaceCheck(log, declared)
   let left = sampledAppendsMax
   try {
-    for await (const entry of log.watch({ namespace: wanted.name, proven: false, caughtUp: true, signal })) {
-      if (entry.caughtUp === true || left === 0) return false
-      const { op, verdictName, problem, name = '', partition = '', value, subjectId } = entry
-      if ((op !== 'put' && op !== 'append') || verdictName !== 'applied' || problem === 'ERR_ERASED') continue
+    for await (const entry of log.watch({ namespace: wanted.name, proven: true, caughtUp: true, signal })) {
+      if (entry.caughtUp === true || left === 0) return 'none'
+      const { op, verdictName, problem, position, name = '', partition = '', value, subjectId } = entry
+      if ((op !== 'put' && op !== 'append') || verdictName !== 'applied') continue
+      if (lacksAccess(problem)) return 'unreadable'
+      // A record that is erased, dropped or damaged shows nothing to anyone.
+      if (problem !== undefined) continue
+      const isOfManifest = partition.startsWith(manifestsPartition('')) && isManifest(value)
+      if (machine === 'files' ? !isOfManifest : isOfFile(entry)) continue
       left--
-      if (problem !== undefined || subjectId !== undefined) continue
+      if (subjectId !== undefined) continue
       if (machine === 'log') judgeAppend(check, entry)
-      else if (machine === 'kv' && !isOfFile(entry)) check.judgeSubject({ ...entry, name, value: value! })
-      else if (machine === 'files' && partition.startsWith(manifestsPartition('')) && isManifest(value)) {
+      else if (isOfManifest) {
         const own = partition.slice(manifestsPartition('').length)
-        check.judgeSubject({ position: entry.position, name, value: value.meta!, ...(own && { partition: own }) })
-      }
-      if (check.findings.has('subject-missing', machine === 'log' ? inLog : '')) return true
+        check.judgeSubject({ position, name, value: value.meta!, ...(own && { partition: own }) })
+      } else check.judgeSubject({ ...entry, name, value: value! })
+      // The function fails on a record of an older form, which may well be about a person.
+      const { findings } = check
+      if (findings.has('subject-missing', machine === 'log' ? inLog : '') || findings.has('subject-fails', ''))
+        return 'found'
     }
   } catch (error) {
-    if (lacksAccess(errorCode(error))) return false
+    if (lacksAccess(errorCode(error))) return 'unreadable'
     throw error
   }
   // As in readAppends.
   signal?.throwIfAborted()
   log.replicas.connection()
-  return false
+  return 'none'
 }
 
 export async function checkNamespaces(

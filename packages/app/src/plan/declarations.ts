@@ -27,10 +27,11 @@ export async function planDeclaration(
     expiry: declared.expiresIn !== undefined,
   }
   const wanted = flags.filter((each) => after[each] && before?.[each] !== true)
-  const isLate =
-    readsData &&
-    wanted.includes('subjects') &&
-    (await (await import('../data/check-data.ts')).hasRecordsWithoutSubject(log, declared, signal))
+  const earlier =
+    readsData && wanted.includes('subjects')
+      ? await (await import('../data/check-data.ts')).findRecordWithoutSubject(log, declared, signal)
+      : 'none'
+  const isLate = earlier !== 'none'
   const added = wanted.filter((each) => !isLate || each !== 'subjects')
   const removed = flags.filter((each) => !after[each] && before?.[each] === true)
   const declare = (given: DeclaredFlags) => (operator: Operator, options: CallOptions) =>
@@ -50,7 +51,8 @@ export async function planDeclaration(
           }),
         }
   if (removed.length === 0 && !isLate) return adding
-  const late = `Record on the log that ${target} has subjects, although earlier records there lack theirs. eraseSubject() and exportSubject() will succeed and miss those records. Only a retention, or the erasure of their names or partitions, removes them.`
+  const lack = earlier === 'found' ? 'lack theirs' : 'may lack theirs, which this client has no grant or key to check'
+  const late = `Record on the log that ${target} has subjects, although earlier records there ${lack}. eraseSubject() and exportSubject() will succeed and miss those records. Only a retention, or the erasure of their names or partitions, removes them.`
   const removal = `Record on the log that ${target} no longer has ${listed(removed)}. Programs and commands without the schema can then omit that unnoticed.`
   const removing: Task = {
     action: 'declare',
