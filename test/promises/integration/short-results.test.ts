@@ -143,6 +143,13 @@ test('the export of a partition that has files is refused, unless they are left 
   expect(await attempt('export scans --partition east')).toEqual(ends(1, '--skip-files'))
   expect(await attempt('export scans --partition east --skip-files')).toEqual(ends(0))
   expect(await attempt('export scans --partition west')).toEqual(ends(0))
+  const east = cluster.log.kv('scans', { partition: 'east' })
+  await east.put('note', 1)
+  const { logTime } = (await east.get('note'))!
+  await expect.poll(Date.now).toBeGreaterThan(logTime)
+  await cluster.log.files('scans', { partition: 'east' }).delete('licence')
+  const until = new Date(logTime).toISOString()
+  expect(await attempt(`export scans --partition east --until ${until}`)).toEqual(ends(1, '--skip-files'))
 })
 
 test('a list refuses the cursor of another namespace or partition, and no other cursor', async () => {

@@ -199,9 +199,9 @@ async function rowsOf(
   }
   if (machine === 'kv') {
     const [kv, allPartitions] = [kvOf(log, namespace, options), options.partition === undefined]
-    if (options.partition !== undefined && options.skipFiles !== true)
-      await requireNoFiles(log, namespace, options.partition)
     const time = until === undefined ? undefined : parseMoment(until, Date.now())
+    if (options.partition !== undefined && options.skipFiles !== true)
+      await requireNoFiles(log, namespace, options.partition, time)
     noteTimes(output, { until: time })
     return (found) => {
       if (time === undefined)
@@ -220,13 +220,19 @@ async function rowsOf(
 }
 
 /** The files of a partition are stored outside it. A user who trusted its export could erase the tenant, and lose them. */
-async function requireNoFiles(log: Cipherlog, namespace: string, partition: string): Promise<void> {
+async function requireNoFiles(
+  log: Cipherlog,
+  namespace: string,
+  partition: string,
+  time: number | undefined,
+): Promise<void> {
   const { manifestsPartition } = await import('@cipherlog/value/file-manifest')
   const { nameBytesMax } = await import('@cipherlog/value/unicode-forms')
   const ofFiles = manifestsPartition(partition)
   if (Buffer.byteLength(ofFiles) > nameBytesMax) return
   let isUnreadable = false
-  const listed = log.kv(namespace, { partition: ofFiles }).list({ onProblem: () => void (isUnreadable = true) })
+  const [kv, onProblem] = [log.kv(namespace, { partition: ofFiles }), () => void (isUnreadable = true)]
+  const listed = time === undefined ? kv.list({ onProblem }) : kv.listAt(time, { onMissing: onProblem })
   const { done } = await listed.next()
   await listed.return(undefined)
   if (done === true && !isUnreadable) return
