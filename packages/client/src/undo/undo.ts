@@ -138,8 +138,9 @@ class Undo {
     const { namespace, later, skipMissing = false } = this.#options
     const leave = (isAccepted: boolean, reason: NameNotUndone['reason'], message: string): void =>
       void (isAccepted ? this.#left : this.#obstacles).push({ ...target, position, reason, message })
-    // An earlier value that merely lacks a subject may be about the erased person. One with another subject is not.
-    const isOfAnother = typeof earlier === 'object' && earlier.subjectId !== undefined
+    // An earlier value that merely lacks a subject may be about the erased person. One with another subject, or with none on purpose, is not.
+    const isOfAnother =
+      typeof earlier === 'object' && (earlier.subjectId !== undefined || earlier.withoutSubject === true)
     if (isErased && !isOfAnother) return leave(true, 'erased', 'is erased')
     if (target === undefined) return leave(skipMissing, 'missing', 'has no value that opens')
     let present: Read | undefined

@@ -111,12 +111,15 @@ test("a value that had no subject on purpose does not keep the mistake's subject
 test("a person's value comes back although the subject to whom the mistake gave it is erased", async () => {
   const { log, orders, state, mistake } = await started()
   await orders.put('order', 1, { subject: 'cy' })
-  const undo = await mistake(() => orders.put('order', 0, { subject: 'ada' }))
+  await orders.put('firm', 1, { subject: null })
+  const undo = await mistake(() =>
+    Promise.all(['order', 'firm'].map((name) => orders.put(name, 0, { subject: 'ada' }))),
+  )
   await log.eraseSubject('ada')
   expect((await undo()).left).toEqual([])
-  expect(await state()).toEqual({ order: 1 })
+  expect(await state()).toEqual({ order: 1, firm: 1 })
   await log.eraseSubject('cy')
-  expect(await state()).toEqual({})
+  expect(await state()).toEqual({ firm: 1 })
 })
 
 test('no erased or expired value comes back', async () => {
