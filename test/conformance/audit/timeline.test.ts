@@ -275,6 +275,7 @@ test('a monitor reports leaves that no host serves, and fails only once if their
   const withoutOld = await look(trails)
   expect(withoutOld.unread).toMatchObject([{ origin: logs[0]!.origin, from: 0, hasEnded: true }])
   expect(silenceOf(withoutOld)).toMatchObject({ code: 'ERR_UNAVAILABLE' })
+  expect(silenceOf({ ...withoutOld, lacksGroups: true })?.message).toContain('audit a backup')
   const again = await look(trails, withoutOld.state)
   expect([again.unread.length, silenceOf(again)]).toEqual([1, undefined])
   for (const log of [1, 5]) {

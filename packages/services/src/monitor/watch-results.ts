@@ -12,6 +12,13 @@ const silentMsMax = 600_000
 
 /** Returns an error if no replica shows a recent checkpoint of some log. */
 export function silenceOf({ replicas, groups, lacksGroups, unread }: WatchReport): CipherlogError | undefined {
+  // An ended log may be gone for good, so it fails only the check that first lacks its events. The other errors last, and can wait.
+  const gone = unread.find(({ hasEnded, wasMissed }) => hasEnded && !wasMissed)
+  if (gone !== undefined)
+    return notServed(
+      gone,
+      'that log has ended, so audit a backup for its events. Later checks ask for them again, but do not fail',
+    )
   const newest = Math.max(...replicas.map(({ cosignedAt, problem }) => (problem === undefined ? (cosignedAt ?? 0) : 0)))
   if (newest === 0) return new CipherlogError('ERR_UNAVAILABLE', 'No replica shows a checkpoint that can be accepted.')
   const ageMs = Date.now() - newest
@@ -27,22 +34,17 @@ export function silenceOf({ replicas, groups, lacksGroups, unread }: WatchReport
     return new CipherlogError('ERR_UNAVAILABLE', `${what}; name a node, such as https://10.0.0.1:7443.`)
   }
   const silent = groups.find(({ size, ended }) => size === undefined && !ended)
-  if (silent === undefined) {
-    // An ended log may be gone for good, which must fail only the check that first lacks its events.
-    const withheld = unread.find(({ hasEnded }) => !hasEnded) ?? unread.find(({ wasMissed }) => !wasMissed)
-    const remedy = withheld?.hasEnded
-      ? 'that log has ended, so audit a backup for its events. Later checks ask for them again, but do not fail'
-      : 'name a node, or follow the logs without their events with --depth records'
-    return (
-      withheld &&
-      new CipherlogError('ERR_UNAVAILABLE', `No host serves the signed bytes of ${withheld.origin}; ${remedy}.`)
+  if (silent !== undefined)
+    return new CipherlogError(
+      'ERR_UNAVAILABLE',
+      `No replica shows a checkpoint of group ${silent.group} that can be accepted.`,
     )
-  }
-  return new CipherlogError(
-    'ERR_UNAVAILABLE',
-    `No replica shows a checkpoint of group ${silent.group} that can be accepted.`,
-  )
+  const withheld = unread.find(({ hasEnded }) => !hasEnded)
+  return withheld && notServed(withheld, 'name a node, or follow the logs without their events with --depth records')
 }
+
+const notServed = ({ origin }: { readonly origin: string }, remedy: string): CipherlogError =>
+  new CipherlogError('ERR_UNAVAILABLE', `No host serves the signed bytes of ${origin}; ${remedy}.`)
 
 /** The entries and the gaps of the timeline, in words. */
 export function eventLines({
