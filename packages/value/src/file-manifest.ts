@@ -2,7 +2,9 @@
  * The manifest of a file, and the partitions of its records (docs/internals/design.md "Files"). Any writer of the
  * namespace can write it.
  */
+import { utf8 } from '@cipherlog/core'
 import type { Value } from './content.ts'
+import { nameBytesMax } from './unicode-forms.ts'
 
 /** Small parts bound the wait of other writes. With its name, a part is padded to exactly 512 KiB. */
 export const partBytes = 512 * 1024 - 512
@@ -20,6 +22,9 @@ export type Manifest = {
 
 /** The partition that has the manifests of a partition's files. */
 export const manifestsPartition = (partition: string): string => `cipherlog/files/${partition}`
+
+/** Whether a partition's name is short enough for that. */
+export const mayHaveFiles = (partition: string): boolean => utf8(manifestsPartition(partition)).length <= nameBytesMax
 
 /** Whether a partition holds the records of files, which are valid only together and only as `Files` writes them. */
 export const isPartitionOfFiles = (partition: string): boolean =>

@@ -22,7 +22,6 @@ import { sha256 } from '@cipherlog/crypto/hash'
 import type { Attribution } from '@cipherlog/value/attribution'
 import { checkedName } from '@cipherlog/value/content'
 import { isCount, isHex, manifestsPartition, partsMax } from '@cipherlog/value/file-manifest'
-import { nameBytesMax } from '@cipherlog/value/unicode-forms'
 import type { Identity } from '../keys/identity.ts'
 import type { LowLevel } from '../low-level.ts'
 import type { CallOptions } from '../model/deadline.ts'
@@ -77,11 +76,6 @@ export class Layout {
     this.#partition = partition
     this.manifests = host.kv(namespace, { partition: manifestsPartition(partition) })
     this.loose = this.#kv('loose')
-  }
-
-  /** Whether a partition is short enough to have files. */
-  static fits(partition: string): boolean {
-    return utf8(manifestsPartition(partition)).length <= nameBytesMax
   }
 
   /** Without a partition, uploads are not registered. */

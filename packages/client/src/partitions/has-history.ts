@@ -5,8 +5,7 @@
  * Invariant: an erasure alone is no history. Otherwise the repetition of a call that has missed its data would succeed.
  */
 import { errorCode } from '@cipherlog/core'
-import { manifestsPartition } from '@cipherlog/value/file-manifest'
-import { Layout } from '../files/layout.ts'
+import { manifestsPartition, mayHaveFiles } from '@cipherlog/value/file-manifest'
 import type { NameScope } from '../keys/names.ts'
 import { wasWritten } from '../read/key-history.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
@@ -41,8 +40,8 @@ async function wasEverWritten(log: LogContext, { name, file, ...scope }: History
     readWithDeadline(log.replicas, {}, () => wasWritten(log.reader.context, where, each))
   if (name !== undefined) return ofName(scope, name)
   if (file !== undefined) return ofName(manifests, file)
-  const mayHaveFiles = log.view.current.registry.namespace(namespace)?.machine === 'kv' && Layout.fits(partition)
-  for (const each of mayHaveFiles ? [scope, manifests] : [scope]) {
+  const isKv = log.view.current.registry.namespace(namespace)?.machine === 'kv'
+  for (const each of isKv && mayHaveFiles(partition) ? [scope, manifests] : [scope]) {
     for await (const { op } of partitionHistory(log, each, { signal: undefined, headsOnly: true }))
       if (op !== eraseOperation) return true
   }

@@ -9,7 +9,7 @@
  */
 import { CipherlogError, utf8 } from '@cipherlog/core'
 import type { Value } from '@cipherlog/value/content'
-import { isManifest } from '@cipherlog/value/file-manifest'
+import { isManifest, mayHaveFiles } from '@cipherlog/value/file-manifest'
 import { nameBytesMax } from '@cipherlog/value/unicode-forms'
 import { isUpload, Layout, leaseName, type Upload } from '../files/layout.ts'
 import { eraseInEachGroup } from '../files/removal.ts'
@@ -50,7 +50,7 @@ export class PartitionFiles {
     scope: Pick<Kv, 'namespace'> & { readonly partition: string },
     deadline: Deadline | undefined,
   ): Promise<PartitionFiles | undefined> {
-    if (!Layout.fits(scope.partition)) return undefined
+    if (!mayHaveFiles(scope.partition)) return undefined
     const files = new PartitionFiles(context, new Layout(context.host, scope), deadline)
     for (const upload of await files.#listRegistered()) files.#add(upload)
     await files.#findByNames()

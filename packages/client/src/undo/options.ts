@@ -20,6 +20,8 @@ export interface UndoOptions extends CallOptions, Attribution {
   readonly later?: 'keep' | 'overwrite' | undefined
   /** If true, a name stays as it is if its earlier value is no longer kept, or if one of its values cannot be opened. */
   readonly skipMissing?: boolean | undefined
+  /** If true, the files that were written or deleted in the period stay as they are. Otherwise they refuse the undo. */
+  readonly skipFiles?: boolean | undefined
   /** If true, the call makes every check and returns its plan, but writes nothing. */
   readonly dryRun?: boolean | undefined
   /** Is called and awaited after all checks, and before the first write. If it throws, nothing is written. */
@@ -51,16 +53,16 @@ export interface NameNotUndone {
   readonly position: string
   /**
    * It has a `later` write, its newest value is `erased`, or a value that the undo needs is `missing`. It cannot be written because of
-   * an `index`, or because the namespace has `no-delete`.
+   * an `index`, because the namespace has `no-delete`, or because it is a `file`.
    */
-  readonly reason: 'later' | 'erased' | 'missing' | 'index' | 'no-delete'
+  readonly reason: 'later' | 'erased' | 'missing' | 'index' | 'no-delete' | 'file'
   /** The reason as a part of a sentence. */
   readonly message: string
 }
 
 /**
  * The work of an undo. A restored value keeps its earlier subject and expiry, also `subject: null`. If it merely lacked a subject, it gets the
- * present one. A name is deleted if its earlier value is erased or has expired by now. The records of files stay unchanged.
+ * present one. A name is deleted if its earlier value is erased or has expired by now.
  */
 export interface UndoPlan {
   readonly changes: readonly UndoneName[]
@@ -85,6 +87,7 @@ const optionKinds: OptionKinds<UndoOptions> = {
   clients: ['Array'],
   later: ['string'],
   skipMissing: ['boolean'],
+  skipFiles: ['boolean'],
   dryRun: ['boolean'],
   onPlan: ['function'],
   onProgress: ['function'],
@@ -101,8 +104,9 @@ export function checkedUndo(namespace: string, options: UndoOptions): CheckedUnd
   if (options.clients?.every((id) => typeof id === 'string' && /^[0-9a-f]{32}$/.test(id)) === false)
     throw new RangeError('clients must be a list of client ids, each in hex')
   const partition = options.partition === undefined ? undefined : checkedPartition(options.partition)
-  const { clients, later, skipMissing, dryRun, onPlan, onProgress, by, reason } = options
-  return { namespace, partition, since, until, clients, later, skipMissing, dryRun, onPlan, onProgress, by, reason }
+  const { clients, later, skipMissing, skipFiles, dryRun, onPlan, onProgress, by, reason } = options
+  const choices = { clients, later, skipMissing, skipFiles, dryRun }
+  return { namespace, partition, since, until, ...choices, onPlan, onProgress, by, reason }
 }
 
 export function describeName({
@@ -120,6 +124,7 @@ const namedMax = 10
 const remedies: Partial<Record<NameNotUndone['reason'], string>> = {
   later: 'Decide about later writes with --later keep or --later overwrite (`later`).',
   missing: 'To undo the other names, add --skip-missing (`skipMissing`).',
+  file: 'An undo cannot revert files, so copy them from a restored backup. To undo the other names, and to list all these files, add --skip-files (`skipFiles`).',
   index: 'Change the records that are in the way, or drop the index, undo, and create the index again.',
 }
 

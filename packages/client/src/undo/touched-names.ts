@@ -5,7 +5,7 @@
 import { CipherlogError, counted, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime } from '@cipherlog/format'
 import type { Value } from '@cipherlog/value/content'
-import { isPartitionOfFiles } from '@cipherlog/value/file-manifest'
+import { isPartitionOfFiles, manifestsPartition, mayHaveFiles } from '@cipherlog/value/file-manifest'
 import { composed } from '@cipherlog/value/unicode-forms'
 import { erased, type LogContext } from '../watch/log-entry.ts'
 import { pastValues, writesSince } from '../watch/proven/past-values.ts'
@@ -32,6 +32,8 @@ export interface TouchedName {
   readonly target: Name | undefined
   /** The position of the last write that is undone. */
   readonly position: string
+  /** The records of a file change only together, through the calls of `files`, so an undo can only name it. */
+  readonly isFile?: true
   readonly hasLaterWrite: boolean
   /** Whether its newest write is a put that an erasure has removed. */
   readonly isErased: boolean
@@ -65,7 +67,7 @@ const whyMissing = {
 /** @throws CipherlogError `ERR_NOT_FOUND` if the period has no write; `ERR_UNDO_REFUSED` if its writer is in doubt. */
 export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: AbortSignal): Promise<TouchedName[]> {
   const { namespace, partition, since, onProgress } = undo
-  const { byKey, names } = await readWrites(log, undo, signal)
+  const { byKey, names, files } = await readWrites(log, undo, signal)
   const keysOf = (target: Name) =>
     log.reader.names.keysOf({ namespace, partition: target.partition }, target.name).map(({ key }) => toHex(key))
   const isTouched = (target: Name) => keysOf(target).some((key) => byKey.get(key)?.some(({ isUndone }) => isUndone))
@@ -106,7 +108,7 @@ export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: A
     for (const key of keys) byKey.delete(key)
     return touched(target, writes)
   })
-  return [...all, ...[...byKey.values()].flatMap((writes) => touched(undefined, writes))]
+  return [...all, ...[...byKey.values()].flatMap((writes) => touched(undefined, writes)), ...files.values()]
 }
 
 /** The value that another client has written within the period. */
@@ -118,10 +120,11 @@ function valueOf(write: Write, hasRetention: boolean): TouchedName['earlier'] {
 
 async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSignal) {
   const { namespace, since, until, clients, onProgress } = undo
+  const [files, keysOfManifests] = [new Map<string, TouchedName>(), new Set<string>()]
   const [byKey, names] = [new Map<string, Write[]>(), new Map<string, Name>()]
   const [counts, keysOfFiles] = [new Map<string, Map<string, number>>(), new Set<string>()]
   let done = 0
-  for await (const entry of writesSince(log, undo, since, signal)) {
+  for await (const entry of writesSince(log, namespace, partitionsOf(undo), since, signal)) {
     onProgress?.({ step: 'writes', done: ++done, total: undefined })
     const { op, name, partition, position, logTime, subjectId, problem, transaction } = entry
     const [key, client] = [toHex(entry.key!), toHex(entry.client)]
@@ -129,6 +132,18 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
     if (isNamed && isPartitionOfFiles(partition ?? '')) keysOfFiles.add(key)
     else if (isNamed) names.set(idOf(nameOf({ name, partition })), nameOf({ name, partition }))
     const isUndone = logTime < until && (clients?.includes(client) ?? true)
+    if (isUndone && isNamed && partition?.startsWith(manifestsPartition('')) === true) {
+      const target = nameOf({ name, partition: partition.slice(manifestsPartition('').length) || undefined })
+      files.set(idOf(target), {
+        target,
+        position,
+        isFile: true,
+        hasLaterWrite: false,
+        isErased: false,
+        earlier: undefined,
+      })
+      keysOfManifests.add(key)
+    }
     if (isUndone) {
       if (!counts.has(client)) counts.set(client, new Map())
       counts.get(client)!.set(key, (counts.get(client)!.get(key) ?? 0) + 1)
@@ -145,12 +160,14 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
   const parts = [...byKey.values()].flat().filter(({ transaction }) => transaction !== undefined)
   const undone = new Set(parts.flatMap(({ isUndone, transaction }) => (isUndone ? [transaction] : [])))
   for (const part of parts) part.isUndone = undone.has(part.transaction)
-  // The records of a file change only together, through the calls of `files`.
   for (const key of keysOfFiles) byKey.delete(key)
   const writers = [...counts]
     .map(([client, ofKeys]) => ({
       client,
-      writes: [...ofKeys].reduce((sum, [key, count]) => sum + (byKey.has(key) ? count : 0), 0),
+      writes: [...ofKeys].reduce(
+        (sum, [key, count]) => sum + (byKey.has(key) || keysOfManifests.has(key) ? count : 0),
+        0,
+      ),
     }))
     .filter(({ writes }) => writes > 0)
   const period = `from ${new Date(since).toISOString()} until ${new Date(until).toISOString()}`
@@ -163,5 +180,9 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
     const message = `Nothing was changed, because several clients have written to ${namespace} ${period}: ${listed}. Name those whose writes are undone with --client (\`clients\`).`
     throw new CipherlogError('ERR_UNDO_REFUSED', message, { details: { writers } })
   }
-  return { byKey, names }
+  return { byKey, names, files }
 }
+
+/** The files of a partition are stored outside it. */
+const partitionsOf = ({ partition }: CheckedUndo): string[] | undefined =>
+  partition === undefined ? undefined : [partition, ...(mayHaveFiles(partition) ? [manifestsPartition(partition)] : [])]

@@ -134,10 +134,11 @@ class Undo {
     return Kv.declare(kv, (this.#declarations ??= forRestoring(writer.safeguards.declarations)), { isExact: true })
   }
 
-  async #decide({ target, position, hasLaterWrite, isErased, earlier }: TouchedName): Promise<void> {
-    const { namespace, later, skipMissing = false } = this.#options
+  async #decide({ target, position, isFile, hasLaterWrite, isErased, earlier }: TouchedName): Promise<void> {
+    const { namespace, later, skipMissing = false, skipFiles = false } = this.#options
     const leave = (isAccepted: boolean, reason: NameNotUndone['reason'], message: string): void =>
       void (isAccepted ? this.#left : this.#obstacles).push({ ...target, position, reason, message })
+    if (isFile) return leave(skipFiles, 'file', 'is a file')
     // An earlier value that merely lacks a subject may be about the erased person. One with another subject, or with none on purpose, is not.
     const isOfAnother =
       typeof earlier === 'object' && (earlier.subjectId !== undefined || earlier.withoutSubject === true)

@@ -64,7 +64,6 @@ test('names get their values, subjects and expiries back, in all partitions and 
     for (const name of ['ruined', 'added']) await orders.put(name, 2)
     await acme.put('plain', 0, { subject: 'bob', expiresIn: '1d' })
     await orders.delete('deleted')
-    await log.files('orders').put('scan', Uint8Array.of(1))
   })
   const [bad, steps] = [await state(), new Set<string>()]
   expect((await undo({ dryRun: true, partition: 'acme' })).changes).toEqual([
@@ -75,18 +74,37 @@ test('names get their values, subjects and expiries back, in all partitions and 
 
   expect((await undo({ onProgress: ({ step }) => steps.add(step) })).changes).toHaveLength(4)
   expect([...steps]).toEqual(['writes', 'values', 'check', 'write'])
-  expect(
-    Object.entries(await state())
-      .filter(([name]) => !name.startsWith('cipherlog/'))
-      .sort(),
-  ).toEqual(Object.entries(before).sort())
-  expect(await log.files('orders').get('scan')).toBeDefined()
+  expect(await state()).toEqual(before)
   expect(await orders.get('ruined')).toMatchObject({ subjectId: ruined.subjectId, expiresAt: ruined.expiresAt })
   expect(await acme.get('plain')).not.toHaveProperty('expiresAt')
   expect(await undo()).toEqual({ changes: [], unchanged: 4, left: [] })
   // Neither the earlier subject nor the present one was dropped.
   for (const subject of ['ada', 'bob']) await log.eraseSubject(subject)
   expect([await orders.get('ruined'), await acme.get('plain')]).toEqual([undefined, undefined])
+})
+
+test.for(['one log', 'groups'])('files refuse an undo, which can leave and list them (%s)', async (logs) => {
+  const { log, orders, mistake, split } = await started()
+  if (logs === 'groups') await split()
+  const [scans, ofAcme] = [log.files('orders'), log.files('orders', { partition: 'acme' })]
+  await ofAcme.put('deleted', Uint8Array.of(1))
+  const ofFilesOnly = await mistake(() => scans.put('scan', Uint8Array.of(1)))
+  await expect(ofFilesOnly()).rejects.toMatchObject(refusedFor('file'))
+
+  const undo = await mistake(async () => {
+    await orders.put('added', 1)
+    await scans.put('scan', new Uint8Array(600_000))
+    await ofAcme.delete('deleted')
+  })
+  await expect(undo()).rejects.toMatchObject(refusedFor('file', 'file'))
+  await expect(undo({ partition: 'acme' })).rejects.toThrow('"deleted" in "acme" is a file')
+  const { changes, left } = await undo({ skipFiles: true })
+  expect(changes).toEqual([{ name: 'added', action: 'delete' }])
+  expect(left.map(({ partition, name }) => [partition, name]).sort()).toEqual([
+    [undefined, 'scan'],
+    ['acme', 'deleted'],
+  ])
+  expect((await scans.get('scan'))?.size).toBe(600_000)
 })
 
 test('a value that had no subject on purpose comes back so, and one that merely lacked it does not', async () => {

@@ -17,7 +17,7 @@ import { withPartition } from './partition.ts'
 
 interface Flags extends Pick<
   UndoOptions,
-  'since' | 'until' | 'partition' | 'later' | 'skipMissing' | 'dryRun' | 'by' | 'reason'
+  'since' | 'until' | 'partition' | 'later' | 'skipMissing' | 'skipFiles' | 'dryRun' | 'by' | 'reason'
 > {
   readonly client?: readonly string[]
   readonly yes?: true
@@ -38,6 +38,7 @@ export function addUndo(program: CliCommand): void {
       oneOf(text, ['keep', 'overwrite'], 'choice'),
     )
     .option('--skip-missing', 'leave the names whose earlier values are no longer kept, or cannot be opened')
+    .option('--skip-files', 'leave the files that were written or deleted, which an undo cannot revert, and list them')
     .option('--dry-run', 'make every check and list the changes, but change nothing')
     .option('--yes', 'do not ask for confirmation')
     .handle(undo)
@@ -45,7 +46,7 @@ export function addUndo(program: CliCommand): void {
 
 async function undo(context: Context, namespace: string, flags: Flags): Promise<void> {
   const { output } = context
-  const { since, until, partition, later, skipMissing, dryRun = false } = flags
+  const { since, until, partition, later, skipMissing, skipFiles, dryRun = false } = flags
   await noteCluster(context)
   noteTimes(output, { since, until })
   const onPlan = async (plan: UndoPlan): Promise<void> => {
@@ -66,6 +67,7 @@ async function undo(context: Context, namespace: string, flags: Flags): Promise<
       clients,
       later,
       skipMissing,
+      skipFiles,
       dryRun,
       onPlan,
       onProgress,

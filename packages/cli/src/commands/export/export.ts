@@ -226,10 +226,9 @@ async function requireNoFiles(
   partition: string,
   time: number | undefined,
 ): Promise<void> {
-  const { manifestsPartition } = await import('@cipherlog/value/file-manifest')
-  const { nameBytesMax } = await import('@cipherlog/value/unicode-forms')
+  const { manifestsPartition, mayHaveFiles } = await import('@cipherlog/value/file-manifest')
+  if (!mayHaveFiles(partition)) return
   const ofFiles = manifestsPartition(partition)
-  if (Buffer.byteLength(ofFiles) > nameBytesMax) return
   let isUnreadable = false
   const [kv, onProblem] = [log.kv(namespace, { partition: ofFiles }), () => void (isUnreadable = true)]
   const listed = time === undefined ? kv.list({ onProblem }) : kv.listAt(time, { onMissing: onProblem })

@@ -156,17 +156,19 @@ function contextOfPast(given: LogContext): LogContext {
 /**
  * The applied puts and deletions from a time up to the present, with the proof that none is left out. Those of one stored key keep
  * their order.
- * @param scope - without a partition, it stands for all partitions.
+ * @param partitions - undefined stands for all partitions, and none.
  */
 export function writesSince(
   given: LogContext,
-  scope: NameScope,
+  namespace: string,
+  partitions: readonly string[] | undefined,
   since: number,
   signal: AbortSignal,
 ): AsyncGenerator<StoredEntry> {
   const whole = contextOfPast(given)
-  const isInScope = scope.partition === undefined ? () => true : keysIn(whole, scope)
-  const writes = openedEntries(whole, [scope.namespace], (entry) => isWrite(entry) && isInScope(entry.key!))
+  const scopes = partitions?.map((partition) => keysIn(whole, { namespace, partition }))
+  const isInScope = (key: Uint8Array) => scopes?.some((has) => has(key)) ?? true
+  const writes = openedEntries(whole, [namespace], (entry) => isWrite(entry) && isInScope(entry.key!))
   return untilPresent(whole, writes, { since }, signal)
 }
 
