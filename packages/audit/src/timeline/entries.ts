@@ -50,7 +50,7 @@ export interface RevocationEntry extends TimelineFacts {
 export interface ErasureEntry extends TimelineFacts {
   readonly kind: 'erasure'
   readonly erases: 'name' | 'subject' | 'partition'
-  /** The number of different blinded ids. A name or a subject has one for each version of the name key. */
+  /** The number of different blinded ids. A name or a subject has one for each version of the name key, and files have partitions of their own. */
   readonly count: number
   /** The log time of the last of them. */
   readonly until: number

@@ -32,7 +32,7 @@ const words: Words = {
     `Sets rules ${rulesVersion}${circuits.length === 0 ? '' : `, and accepts ${listOf(circuits.map(({ id }) => id))}`}.`,
   nodes: ({ listed = [], retired = [] }) =>
     `Changes the list of nodes: ${count(listed.length, 'node')} new, ${retired.length} retired.`,
-  groups: ({ membersMin }) => `Spreads the data over groups with at least ${count(membersMin, 'member')} each.`,
+  groups: ({ membersMin }) => `Keeps the data in groups with at least ${count(membersMin, 'member')} each.`,
   announceBackup: () => 'Announces a backup.',
   backup: () => 'Marks the moment of a backup.',
   restoreGroup: ({ members }) => `Restores a group that lost its majority, on ${count(members.length, 'node')}.`,

@@ -279,7 +279,7 @@ export class Timeline {
       this.#labels,
     )
     const it = isCountPartial ? 'In the logs that were read, it' : 'It'
-    const says = `${revokes} ${it} had written ${counts.length === 0 ? 'no record' : listed(counts)}.`
+    const says = `${revokes} ${it} had written ${counts.length === 0 ? 'no record' : new Intl.ListFormat('en-GB').format(counts)}.`
     const namespaces = written.map(({ namespace }) => namespace)
     return { kind: 'revocation', ...revocation, namespaces, client, written, isCountPartial, says }
   }
@@ -306,10 +306,11 @@ export class Timeline {
       const last =
         facts.count > 1 && timeOf(facts.until) !== timeOf(facts.logTime) ? `, until ${timeOf(facts.until)}` : ''
       const erased = `${counted(facts.count, facts.erases)} ${where}${last}`
-      const says =
-        facts.count > 1 && nameKeys.size > 1
-          ? `${who} erased at most ${erased}. One ${facts.erases} can count once for each of ${nameKeys.size} name keys.`
-          : `${who} erased ${erased}.`
+      const doubt =
+        facts.erases === 'partition'
+          ? 'The files of a partition count as another.'
+          : nameKeys.size > 1 && `One ${facts.erases} can count once for each of ${nameKeys.size} name keys.`
+      const says = facts.count > 1 && doubt ? `${who} erased at most ${erased}. ${doubt}` : `${who} erased ${erased}.`
       return { kind: 'erasure', ...facts, namespaces, ...(client && { client: this.#clientOf(client) }), says }
     })
   }
