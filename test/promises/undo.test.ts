@@ -113,16 +113,26 @@ test('an erased tenant returns from an older backup, and nothing else that was e
   await log.kv('orders', { partition: 'acme' }).put('first', { total: 1 }, { subject: 'noor' })
   await log.log('events', { partition: 'acme' }).append({ action: 'login' }, { tags: { actor: 'noor' } })
   await log.kv('orders', { partition: 'left' }).put('first', { total: 2 })
+  const acme = log.kv('orders', { partition: 'acme' })
+  await acme.put('of hana', { total: 3 }, { subject: 'hana' })
+  await acme.put('by name', { total: 4 })
+  await log.files('orders', { partition: 'acme' }).put('scan', Uint8Array.of(7))
   await machine.shell('cipherlog kit create olga.kit')
   await machine.cipherlog('backup', join(folder, 'backups'), '--keep', '14')
   const older = (await readdir(join(folder, 'backups'))).find((name) => /^\d/.test(name))!
+  await log.eraseSubject('hana')
+  await acme.erase('by name')
   for (const partition of ['acme', 'left']) await log.erasePartition(partition, { namespaces: ['orders', 'events'] })
   // The name of a backup has whole seconds.
   await sleep(1000)
   await machine.cipherlog('backup', join(folder, 'backups'), '--keep', '14')
   expect(await orders('acme')).toEqual({})
 
-  await machine.shell(separate!.replace('2026-12-20T03-31-55Z', older) + importTenant)
+  const fetching = separate!
+    .replace('2026-12-20T03-31-55Z', older)
+    .replace(/^# Fetch.*/m, 'cipherlog --dir separate files get orders scan --partition acme --out scan')
+  await machine.shell(fetching + importTenant)
+  expect([...(await readFile(join(folder, 'scan')))]).toEqual([7])
   expect([await orders('acme'), await orders('left')]).toEqual([{ first: { total: 1 } }, {}])
   const { entries } = await log.log('events', { partition: 'acme' }).read({ tags: { actor: 'noor' } })
   expect(entries.flatMap(({ value }) => value ?? [])).toEqual([{ action: 'login' }])
