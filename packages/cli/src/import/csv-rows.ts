@@ -110,6 +110,14 @@ function exportedCell(cell: string, { quoting }: { readonly quoting: boolean }):
   return cell === '' && !quoting ? undefined : withFormulas(cell)
 }
 
+/** Many programs write tabs without quoting, so two stray quotation marks can join rows. With commas, real texts look like that. */
+const looksLikeRows = (cells: readonly (string | undefined)[]): boolean =>
+  cells.length > 1 &&
+  cells
+    .join('\t')
+    .split(/\r\n|[\r\n]/)
+    .every((line) => line === '' || line.split('\t').length === cells.length)
+
 interface Dialect {
   readonly delimiter: string
   readonly firstLine: number
@@ -143,8 +151,14 @@ class RowParser {
         // In quotes the parser counts \r\n as two lines.
         const text = cells.join('')
         const within = text.split(/[\r\n]/).length - 1
+        const line = lines - this.#surplus - within
+        if (within > 0 && delimiter === '\t' && looksLikeRows(cells)) {
+          throw new UsageError(
+            `${name}, line ${line}: a quotation mark joins ${within + 1} lines that each look like a row. Put a field with such a mark in quotes, and double the mark. If the lines are one record, save the table with commas.`,
+          )
+        }
         this.#rows.push({
-          line: lines - this.#surplus - within,
+          line,
           cells,
           quoted: quoted.splice(0),
           isEmpty: text.trim() === '',
@@ -216,6 +230,7 @@ class Table {
   readonly #above: Header[] = []
   #header: Header | undefined
   readonly #columns = new Map<string, { readonly index: number; readonly isNameQuoted: boolean }>()
+  readonly #lowerNames = new Set<string>()
   #takesAnyName = false
   #hasLeftOut = false
   #hasNamedLabels = false
@@ -288,6 +303,7 @@ class Table {
           `${this.#name}, line ${line}: the column ${JSON.stringify(name)} appears twice. Give each column a name of its own.`,
         )
       }
+      if (index > 0 || header.hasRowLabels !== true) this.#lowerNames.add(name.toLowerCase())
       this.#columns.set(name, { index, isNameQuoted: quoted[index] === true })
     }
     const value = names.find((name = '') => isValue(name))
@@ -297,8 +313,25 @@ class Table {
     )
   }
 
+  /** In any order or letter case. */
+  #repeatsNames(cells: Row['cells']): boolean {
+    const found = new Set<string>()
+    for (const cell of cells) {
+      // This also removes the byte order mark of a joined file.
+      const text = cell?.trim().toLowerCase() ?? ''
+      if (this.#lowerNames.has(text)) found.add(text)
+      else if (text !== '') return false
+    }
+    return found.size > 0 && found.size === this.#lowerNames.size
+  }
+
   #fieldsOf({ line, cells, quoted }: Row, { line: headerLine, names, hasRowLabels }: Header): CsvRow['fields'] {
     const where = `${this.#name}, line ${line}`
+    if (this.#repeatsNames(cells)) {
+      throw new UsageError(
+        `${where} repeats the column names of line ${headerLine}, as if several files were joined. Import each file alone. If the line is a record, rename a column.`,
+      )
+    }
     const unnamed = cells.findIndex((cell = '', i) => cell !== '' && names[i] === undefined)
     if (unnamed !== -1) {
       throw new UsageError(
