@@ -1,6 +1,6 @@
 /** The rules of a schema on a real node: what erasures then reach, the check of stored data, the backfill, and the two phases. */
 import { execFileSync } from 'node:child_process'
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { run } from '@cipherlog/cli'
@@ -490,6 +490,8 @@ test('an import into another partition refuses the subjects that the schema has 
   const load = (flags: string) =>
     command(source, `import members ${file} --schema FILE --name-field cipherlog.name --partition ${flags}`)
   expect((await load('acme')).code).toBe(0)
+  expect((await load('zenith')).err).toContain('names the partition "acme"')
+  await writeFile(file, (await readFile(file, 'utf8')).replace('"cipherlog.partition":"acme",', ''))
   expect((await load('zenith')).err).toContain('--drop-subjects')
   const copies = owner.kv('members', { partition: 'zenith' })
   expect(await copies.get('ada')).toBeUndefined()

@@ -85,18 +85,21 @@ const typeReaders = new Map<Value, (text: string) => Value | undefined>([
   ['date', (text) => (new Date(text).toJSON() === text ? new Date(text) : undefined)],
   ['bytes', (text) => (text.length % 2 === 0 && !/[^0-9a-f]/.test(text) ? fromHex(text) : undefined)],
   ['number', (text) => (['NaN', 'Infinity', '-Infinity'].includes(text) ? Number(text) : undefined)],
+  ['bigint', (text) => (/^-?\d+$/.test(text) ? BigInt(text) : undefined)],
 ])
 
-/** Restores the texts that `cipherlog.types` names. @throws UsageError if one of them does not have its type. */
+/** Restores the values that `cipherlog.types` names. @throws UsageError if one of them does not have its type. */
 export function withExportedTypes(record: Value, where: string): Value {
   const types = isExported(record) ? (record[typesField] ?? '') : ''
   if (types === '') return record
   if (!isFields(types) || !Object.values(types).every((type) => typeReaders.has(type)))
     throw new UsageError(`${where}: the field ${typesField} must be as the export has written it.`)
   return mapLeaves(record, (leaf, pointer) => {
+    if (!Object.hasOwn(types, pointer)) return leaf
+    const text = typeof leaf === 'number' && types[pointer] === 'bigint' ? String(leaf) : leaf
     // An option may have given the field its type already.
-    if (typeof leaf !== 'string' || !Object.hasOwn(types, pointer)) return leaf
-    const restored = typeReaders.get(types[pointer]!)!(leaf)
+    if (typeof text !== 'string') return leaf
+    const restored = typeReaders.get(types[pointer]!)!(text)
     if (restored !== undefined) return restored
     throw new UsageError(
       `${where}: ${pointer} does not have the type that ${typesField} gives it. Correct one of the two.`,

@@ -202,6 +202,7 @@ test.each([
   [{ at, later: new Date(8.64e15), none: new Uint8Array(0) }, { dateField: ['at'] }],
   [{ 'cipherlog.types': { '/at': 'bytes' }, at }, {}],
   [bytes, {}],
+  [{ small: 5n, plain: 5, large: [2n ** 63n, 1e21, 2 ** 60] }, {}],
 ])('an exported value comes back with its types (%#)', async (value, plan) => {
   const line = toStrictJson(withTypes(exportedFields({ position: 'o#1.0' }, value)))
   expect((await planned(line, plan, 'a.jsonl')).map((record) => record.value)).toStrictEqual([value])

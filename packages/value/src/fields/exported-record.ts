@@ -69,13 +69,14 @@ export function mapLeaves(value: Value, change: (leaf: Value, pointer: string) =
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, inner(item, name)]))
 }
 
-/** Adds `cipherlog.types` if the row has values that JSON writes as text: dates, bytes, NaN and the infinities. */
+/** Adds `cipherlog.types` if the row has values whose type JSON would lose: dates, bytes, NaN, the infinities, and a record's bigints. */
 export function withTypes(row: ExportedFields): ExportedFields {
   const types: Record<string, string> = {}
   mapLeaves(row, (leaf, pointer) => {
     if (leaf instanceof Date) types[pointer] = 'date'
     else if (leaf instanceof Uint8Array) types[pointer] = 'bytes'
     else if (typeof leaf === 'number' && !Number.isFinite(leaf)) types[pointer] = 'number'
+    else if (typeof leaf === 'bigint' && Object.hasOwn(row, positionField)) types[pointer] = 'bigint'
     return leaf
   })
   return Object.keys(types).length === 0 ? row : { ...row, [typesField]: types }

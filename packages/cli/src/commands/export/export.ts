@@ -205,10 +205,10 @@ async function rowsOf(
     noteTimes(output, { until: time })
     return (found) => {
       if (time === undefined)
-        return values(kv.list({ onProblem: problemsTo(found), allPartitions }), allPartitions, found)
+        return values(kv.list({ onProblem: problemsTo(found), allPartitions }), options.partition, found)
       const missing = (found.missing = new Array<MissingValue>())
       const onMissing = options.skipUnreadable === true ? (each: MissingValue) => missing.push(each) : undefined
-      return values(kv.listAt(time, { onMissing, allPartitions, signal }), allPartitions, found)
+      return values(kv.listAt(time, { onMissing, allPartitions, signal }), options.partition, found)
     }
   }
   if (machine !== undefined && machine !== 'log')
@@ -308,20 +308,17 @@ const problemsTo =
   ({ position, client, error }: UnreadableValue): void =>
     found.unreadable.add({ position, client, problem: error.code })
 
-/** The export of one partition does not name it, so that an import can put its values anywhere. */
+/** @param ofAll - the partition of all values, if the list is of one. Without it, an import would move them out of their tenant. */
 async function* values(
   listed: AsyncIterable<Listed | PastValue>,
-  allPartitions: boolean,
+  ofAll: string | undefined,
   found: Found,
 ): AsyncGenerator<ExportedFields> {
   const { isPartitionOfFiles } = await import('@cipherlog/value/file-manifest')
   for await (const { name, position, value, partition, expiresAt, subjectId, by, reason } of listed) {
     found.records++
     found.hasFiles ||= isPartitionOfFiles(partition ?? '')
-    yield exportedFields(
-      { position, by, reason, name, partition: allPartitions ? partition : undefined, expiresAt, subjectId },
-      value,
-    )
+    yield exportedFields({ position, by, reason, name, partition: partition ?? ofAll, expiresAt, subjectId }, value)
   }
 }
 
