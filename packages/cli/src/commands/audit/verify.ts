@@ -61,6 +61,8 @@ async function report(
   const { output } = context
   const noun = { policy: 'trust policy, which gives no trust here', other: 'damaged file' }[kind as string] ?? kind
   if (!output.json) output.result(undefined, `${input}: ${noun}${uses.length > 0 ? `, with ${uses.join(', ')}` : ''}`)
+  if (kind === 'backup')
+    output.note('This audits the log in the backup. `cipherlog backup test` checks that it can be restored.')
   let result: unknown
   try {
     await run?.({ ...context, output: output.json ? { ...output, result: (value) => (result = value) } : output })
