@@ -364,7 +364,7 @@ async function serveClients(
     others: () => member.replica.status().peers.map(({ apiAddress }) => apiAddress),
     logger,
   })
-  opened.defer(ceremonies.keepComplete())
+  opened.defer(ceremonies.keepComplete(member.replicator))
   opened.defer(() => namespaces.stop())
   const http = createApiServer({
     node: findings.watched(pipeline.api),

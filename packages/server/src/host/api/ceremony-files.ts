@@ -17,6 +17,7 @@ import { promisify } from 'node:util'
 import type { Logger } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
 import { rename } from '@cipherlog/core/rename'
+import type { Replicator } from '../../replicator.ts'
 import { chunkBytes, textResponse, type TrailResponse } from './trail-http.ts'
 
 /** The command that creates these files has the same limit. */
@@ -71,15 +72,20 @@ export class CeremonyFiles {
   }
 
   /**
-   * Fetches the files that the log names and this replica lacks, now and every minute.
+   * Fetches the files that the log names and this replica lacks, now, every minute, and after each change of the members. A new
+   * replica must not wait for the minute, because the last one that has a file may be about to leave.
    * @returns a function that stops it.
    */
-  keepComplete(): () => Promise<void> {
+  keepComplete(members?: Pick<Replicator, 'onConfigurationChange'>): () => Promise<void> {
     let fetching = this.#fetchMissing()
-    const timer = setInterval(() => {
-      fetching = fetching.then(() => this.#fetchMissing())
-    }, fetchEveryMs)
+    let isStopped = false
+    const again = (): void => {
+      if (!isStopped) fetching = fetching.then(() => this.#fetchMissing())
+    }
+    const timer = setInterval(again, fetchEveryMs)
+    members?.onConfigurationChange(again)
     return () => {
+      isStopped = true
       clearInterval(timer)
       return fetching
     }
