@@ -47,7 +47,9 @@ testUnless(needs('minio', hasMinio) ?? needs('Chromium', hasBrowser))('auditors 
   }
   /** The number of applied commands in the mirror, which must be valid whenever it is read. */
   async function audited(): Promise<number[]> {
-    const { out, err } = await command('audit', 'verify', mirror, '--allow-missing-bodies', '--json')
+    // A new group reaches the mirror after the root log has named it. The last audit below accepts no missing group.
+    const gaps = ['--allow-missing-bodies', '--allow-missing-groups']
+    const { out, err } = await command('audit', 'verify', mirror, ...gaps, '--json')
     expect(out, err).not.toBe('')
     const report = JSON.parse(out) as AuditReport
     expect(report).toMatchObject({ valid: true, problems: [] })

@@ -1,11 +1,11 @@
 /** Observes a cluster of processes from outside, for tests of faults. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { auditTrail } from '@cipherlog/audit'
-import { trailDirectory } from '@cipherlog/audit/node'
 import { openAdmin, peerIdOf, readTrustPolicy } from '@cipherlog/cluster'
 import type { ReplicaStatus } from '@cipherlog/client'
 import { errorCode } from '@cipherlog/core'
 import { expect } from 'vitest'
+import { openTrails } from '../../packages/auditor/src/trails.ts'
 import type { ProcessCluster } from '../integration/processes.ts'
 
 /** The status of a node; undefined if it does not answer within a second. */
@@ -77,7 +77,8 @@ export async function expectCleanAudits(cluster: ProcessCluster): Promise<(strin
   const trustPolicy = await readTrustPolicy(cluster.profile.trustPolicyFile)
   const roots: (string | undefined)[] = []
   for (const { number, trailDirectory: directory } of cluster.nodes) {
-    const report = await auditTrail(trailDirectory(directory), { trustPolicy })
+    const { trail, groups } = await openTrails({ trail: directory }, trustPolicy)
+    const report = await auditTrail(trail, { trustPolicy, groups })
     expect(report.problems, `node ${number}`).toEqual([])
     roots.push(report.rootHash)
   }
