@@ -159,7 +159,7 @@ test.for(['kv', 'log', 'files'] as const)(
       namespaces: { [name]: { machine, subject: () => of } },
     })
     expect((await planSchema(log, schemaOf(late, null))).steps).toMatchObject([{ action: 'declare', risk: 'safe' }])
-    const ofNewForm = { machine, subject: ({ value }) => value.customer }
+    const ofNewForm = { machine, subject: ({ value }: { value: unknown }) => (value as { customer: string }).customer }
     expect((await planSchema(log, { namespaces: { [late]: ofNewForm } })).steps).toMatchObject([
       { risk: 'destructive' },
     ])
