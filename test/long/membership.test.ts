@@ -173,5 +173,6 @@ test('a backup without keys restores the log as the next generation, without lat
   // The same backup again begins another log, which must not go by the same origin.
   await json('down')
   const again = await json<{ generation: number; endpoints: string[] }>('restore', backup)
-  expect([again.generation > 1, again.endpoints.length]).toEqual([true, 2])
+  // The cluster keeps its size: the two restored nodes and the added one.
+  expect([again.generation > 1, again.endpoints.length]).toEqual([true, 3])
 })
