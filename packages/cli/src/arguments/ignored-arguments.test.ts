@@ -174,6 +174,7 @@ const rows: Readonly<Record<string, Row>> = {
       '--skip-revocations',
       '--generation 5',
       '--allow-running',
+      '--trust-clock',
       '--yes',
       '--until 2h',
       '--dry-run',
