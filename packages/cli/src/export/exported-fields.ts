@@ -85,7 +85,7 @@ const typeReaders = new Map<Value, (text: string) => Value | undefined>([
   ['date', (text) => (new Date(text).toJSON() === text ? new Date(text) : undefined)],
   ['bytes', (text) => (text.length % 2 === 0 && !/[^0-9a-f]/.test(text) ? fromHex(text) : undefined)],
   ['number', (text) => (['NaN', 'Infinity', '-Infinity'].includes(text) ? Number(text) : undefined)],
-  ['bigint', (text) => (/^-?\d+$/.test(text) ? BigInt(text) : undefined)],
+  ['bigint', (text) => (/^-?\d{1,1000}$/.test(text) ? BigInt(text) : undefined)],
 ])
 
 /** Restores the values that `cipherlog.types` names. @throws UsageError if one of them does not have its type. */

@@ -135,3 +135,7 @@ test.each([
 test('a title in the second of three columns is not taken for names', async () => {
   await expect(rowsOf(',Trees,\nid,kind,cm\n1,fir,7\n')).rejects.toThrow('has no name in line 1')
 })
+
+test.each(['text\n', 'two\nlines'])('between tabs, the quoted field %j is one field', async (note) => {
+  expect(await rowsOf(`id\tnote\n1\t"${note}"\n`)).toEqual([{ line: 2, fields: { id: '1', note } }])
+})

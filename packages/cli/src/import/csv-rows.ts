@@ -111,12 +111,10 @@ function exportedCell(cell: string, { quoting }: { readonly quoting: boolean }):
 }
 
 /** Many programs write tabs without quoting, so two stray quotation marks can join rows. With commas, real texts look like that. */
-const looksLikeRows = (cells: readonly (string | undefined)[]): boolean =>
-  cells.length > 1 &&
-  cells
-    .join('\t')
-    .split(/\r\n|[\r\n]/)
-    .every((line) => line === '' || line.split('\t').length === cells.length)
+function looksLikeRows(cells: readonly (string | undefined)[]): boolean {
+  const lines = cells.join('\t').match(/[^\r\n]+/g) ?? []
+  return cells.length > 1 && lines.length > 1 && lines.every((line) => line.split('\t').length === cells.length)
+}
 
 interface Dialect {
   readonly delimiter: string

@@ -176,6 +176,11 @@ test.each<[object, ImportPlan, string]>([
     '/at does not have the type',
   ],
   [
+    { 'cipherlog.position': 'o#1.0', n: '9'.repeat(1001), 'cipherlog.types': { '/n': 'bigint' } },
+    {},
+    '/n does not have the type',
+  ],
+  [
     { 'cipherlog.position': 'o#1.0', at: '1', 'cipherlog.types': { '/at': 'money' } },
     {},
     'as the export has written it',
