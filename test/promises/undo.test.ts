@@ -130,7 +130,11 @@ test('an erased tenant returns from an older backup, and nothing else that was e
 
   const fetching = separate!
     .replace('2026-12-20T03-31-55Z', older)
-    .replace(/^# Fetch.*/m, 'cipherlog --dir separate files get orders scan --partition acme --out scan')
+    .replace('--out orders.jsonl', '--skip-files $&')
+    .replace(
+      /^# If an export reports files.*/m,
+      'cipherlog --dir separate files get orders scan --partition acme --out scan',
+    )
   await machine.shell(fetching + importTenant)
   expect([...(await readFile(join(folder, 'scan')))]).toEqual([7])
   expect([await orders('acme'), await orders('left')]).toEqual([{ first: { total: 1 } }, {}])

@@ -187,3 +187,17 @@ test('a late subject also needs consent if the client cannot read the earlier re
   const { steps } = await planSchema(blind, schemaOf({ machine: 'kv', subject }))
   expect(steps.at(-1)).toMatchObject({ risk: 'destructive', message: expect.stringContaining('no grant or key') })
 })
+
+test('erased and dropped records need no consent for a late subject, and hide no later one', async () => {
+  const { log } = cluster
+  const schemaOf = (more: object) => ({ namespaces: { drafts: { machine: 'kv', keep: 'newest', ...more } } }) as Schema
+  await applySchema(log, schemaOf({}), quiet)
+  const drafts = log.kv('drafts')
+  await drafts.put('gone', 1)
+  await drafts.erase('gone')
+  for (const value of [1, 2]) await drafts.put('ada', value, { subject: 'ada' })
+  const risks = async () => (await planSchema(log, schemaOf({ subject }))).steps.map(({ risk }) => risk)
+  await expect.poll(risks).toEqual(['safe'])
+  await drafts.put('bob', 1)
+  expect(await risks()).toEqual(['destructive'])
+})
