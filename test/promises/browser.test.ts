@@ -28,7 +28,7 @@ declare const log: Cipherlog
 declare const openBrowserStore: typeof sdk.openBrowserStore
 
 /** The duration of the poll. It leaves enough time to vote under load, and the other tests run while it is open. */
-const pollSeconds = 20
+const pollSeconds = 60
 
 const verifyProgram = `import { decodeTrustPolicy, verifyReceipt } from 'cipherlog/verify'
 
@@ -101,7 +101,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
     await vote(voter, 'curry')
     await voter.getByText(/This browser has verified the receipt: your ballot is leaf \d+/).waitFor()
     await vote(secondTab, 'pasta')
-    await secondTab.getByText('You have already voted.').waitFor()
+    expect(await secondTab.getByRole('alert').getByText(/./).textContent()).toBe('You have already voted.')
     await secondTab.close()
 
     const [saved] = await Promise.all([voter.waitForEvent('download'), voter.getByText('Save the receipt').click()])
@@ -364,7 +364,7 @@ describeUnless(needs('Chromium', hasBrowser))('in a browser', () => {
   })
 
   test('the voter verifies the result after the close', async () => {
-    await voter.getByRole('heading', { name: 'Result' }).waitFor({ timeout: 60_000 })
+    await voter.getByRole('heading', { name: 'Result' }).waitFor({ timeout: (pollSeconds + 40) * 1000 })
     expect(await voter.getByRole('listitem').allTextContents()).toEqual(['pasta: 0', 'curry: 1', 'salad: 0'])
   })
 })

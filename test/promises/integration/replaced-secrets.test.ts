@@ -128,7 +128,10 @@ test("the answer to a theft names the thief's erasures, and an undo does not gue
   const orders = (await connect('kiosk-1')).kv('orders')
   await orders.put('k', {})
   await orders.erase('k')
-  expect(await cipherlog('clients replace kiosk --stolen --out ~kiosk-2')).toMatch(/“kiosk” erased \d names? of orders/)
+  // The earlier thefts have rotated the name key of orders, and the erasure names the record under each of them.
+  expect(await cipherlog('clients replace kiosk --stolen --out ~kiosk-2')).toMatch(
+    /“kiosk” erased at most (\d) names of orders\. One name can count once for each of \1 name keys\./,
+  )
   const { code, err } = await attempt(
     `undo orders --since 2026-01-01T00:00Z --until ${new Date().toISOString()} --client kiosk --dry-run`,
   )
