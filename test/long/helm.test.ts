@@ -159,15 +159,16 @@ describeUnless(noKubernetes())('the Helm chart', () => {
       extraVolumes: [{ name: 'aws', emptyDir: {} }],
       extraVolumeMounts: mounts,
     }
+    // A node sets one backup point in ten minutes, so this job may have to wait after that of an earlier test.
     await shell(`
       kubectl create serviceaccount archive
       helm upgrade ledger $chart --reuse-values --values - <<< '${JSON.stringify(values)}'
       kubectl rollout status statefulset/ledger --timeout 6m
       kubectl create job with-sidecar --from cronjob/ledger-backup
-      kubectl wait job/with-sidecar --for condition=complete --timeout 3m`)
+      kubectl wait job/with-sidecar --for condition=complete --timeout 13m`)
     expect(await shell('kubectl exec ledger-0 -- cat /aws/credentials')).toBe('renewed\n')
     expect(await shell('kubectl get pod/ledger-0 --output jsonpath={.spec.serviceAccountName}')).toBe('archive')
-  }, 600_000)
+  }, 1_200_000)
 
   test('restores the backup into new volumes, and restarts the pods with another image', async () => {
     await follow('Restore')
