@@ -201,3 +201,16 @@ test('erased and dropped records need no consent for a late subject, and hide no
   await drafts.put('bob', 1)
   expect(await risks()).toEqual(['destructive'])
 })
+
+test('a late subject needs consent for a record without one, however many records before it have theirs', async () => {
+  const { log } = cluster
+  const schemaOf = (calls: object) => ({ namespaces: { calls: { machine: 'log', ...calls } } }) as Schema
+  await applySchema(log, schemaOf({}), quiet)
+  await Promise.all(Array.from({ length: 300 }, (_, i) => log.log('calls').append(i, { subject: 'ada' })))
+  const late = schemaOf({ subject: () => 'ada' })
+  const counts: number[] = []
+  const { steps } = await planSchema(log, late, { onProgress: ({ records }) => counts.push(records) })
+  expect([steps, counts]).toMatchObject([[{ action: 'declare', risk: 'safe' }], [256]])
+  await log.log('calls').append(300)
+  expect((await planSchema(log, late)).steps).toMatchObject([{ action: 'declare', risk: 'destructive' }])
+})

@@ -118,20 +118,21 @@ async function sampleSubjects(log: Cipherlog, declared: CheckedNamespace, signal
 }
 
 /**
- * Looks among the oldest records, including replaced values, for one that lacks the subject that the schema gives it.
+ * Looks among all records, including replaced values, for one that lacks the subject that the schema gives it.
  * @returns `unreadable` if this client cannot tell.
  */
 export async function findRecordWithoutSubject(
   log: Cipherlog,
   declared: CheckedNamespace,
-  signal: AbortSignal | undefined,
+  { signal, onProgress }: Pick<DataOptions, 'signal' | 'onProgress'>,
 ): Promise<'found' | 'unreadable' | 'none'> {
   const { machine, wanted } = declared
   const check = new NamespaceCheck(log, declared)
-  let left = sampledAppendsMax
+  let records = 0
   try {
     for await (const entry of log.watch({ namespace: wanted.name, proven: true, caughtUp: true, signal })) {
-      if (entry.caughtUp === true || left === 0) return 'none'
+      if (entry.caughtUp === true) return 'none'
+      if (++records % recordsPerProgress === 0) onProgress?.({ work: 'check', namespace: wanted.name, records })
       const { op, verdictName, problem, position, name = '', partition = '', value, subjectId } = entry
       if ((op !== 'put' && op !== 'append') || verdictName !== 'applied') continue
       if (lacksAccess(problem)) return 'unreadable'
@@ -139,7 +140,6 @@ export async function findRecordWithoutSubject(
       if (problem !== undefined) continue
       const isOfManifest = partition.startsWith(manifestsPartition('')) && isManifest(value)
       if (machine === 'files' ? !isOfManifest : isOfFile(entry)) continue
-      left--
       if (subjectId !== undefined) continue
       if (machine === 'log') judgeAppend(check, entry)
       else if (isOfManifest) {
@@ -152,7 +152,8 @@ export async function findRecordWithoutSubject(
         return 'found'
     }
   } catch (error) {
-    if (lacksAccess(errorCode(error))) return 'unreadable'
+    // The search cannot go past a lost value, and that loss must not block the declaration forever.
+    if (lacksAccess(errorCode(error)) || errorCode(error) === 'ERR_VERIFY_BODY') return 'unreadable'
     throw error
   }
   // As in readAppends.

@@ -2,6 +2,7 @@
 import type { CallOptions, Cipherlog } from '@cipherlog/client'
 import type { Operator } from '@cipherlog/operator'
 import { declarationsSince, type DeclaredFlags } from '@cipherlog/registry'
+import type { DataOptions } from '../data/check-data.ts'
 import type { CheckedNamespace } from '../schema/define-schema.ts'
 import type { Task } from './step.ts'
 
@@ -15,7 +16,7 @@ const listed = (names: readonly string[]): string => new Intl.ListFormat('en-GB'
 export async function planDeclaration(
   log: Cipherlog,
   declared: CheckedNamespace,
-  { readsData, signal }: { readonly readsData: boolean; readonly signal?: AbortSignal | undefined },
+  { readsData, ...options }: { readonly readsData: boolean } & Pick<DataOptions, 'signal' | 'onProgress'>,
 ): Promise<Task | undefined> {
   const { registry } = log.view.current
   if (registry.rulesVersion < declarationsSince) return undefined
@@ -29,7 +30,7 @@ export async function planDeclaration(
   const wanted = flags.filter((each) => after[each] && before?.[each] !== true)
   const earlier =
     readsData && wanted.includes('subjects')
-      ? await (await import('../data/check-data.ts')).findRecordWithoutSubject(log, declared, signal)
+      ? await (await import('../data/check-data.ts')).findRecordWithoutSubject(log, declared, options)
       : 'none'
   const isLate = earlier !== 'none'
   const added = wanted.filter((each) => !isLate || each !== 'subjects')
@@ -51,7 +52,7 @@ export async function planDeclaration(
           }),
         }
   if (removed.length === 0 && !isLate) return adding
-  const lack = earlier === 'found' ? 'lack theirs' : 'may lack theirs, which this client has no grant or key to check'
+  const lack = earlier === 'found' ? 'lack theirs' : 'may lack theirs, because this client has no grant or key to check them, or a value is lost'
   const late = `Record on the log that ${target} has subjects, although earlier records there ${lack}. eraseSubject() and exportSubject() will succeed and miss those records. Only a retention, or the erasure of their names or partitions, removes them.`
   const removal = `Record on the log that ${target} no longer has ${listed(removed)}. Programs and commands without the schema can then omit that unnoticed.`
   const removing: Task = {

@@ -111,7 +111,7 @@ export async function findNewerRegistry({ view }: Cipherlog): Promise<boolean> {
 export async function planTasks(
   log: Cipherlog,
   schema: CheckedSchema,
-  { keyrings = {}, data, signal }: PlanOptions,
+  { keyrings = {}, data, signal, onProgress }: PlanOptions,
 ): Promise<Tasks> {
   const held = new Map(Object.entries(keyrings))
   for (const [label, keyring] of held) {
@@ -132,7 +132,7 @@ export async function planTasks(
   for (const [name, declared] of schema.namespaces) {
     const step =
       log.view.current.registry.namespace(name) &&
-      (await planDeclaration(log, declared, { readsData: data !== false, signal }))
+      (await planDeclaration(log, declared, { readsData: data !== false, signal, onProgress }))
     if (step !== undefined) plan.steps.push(step)
   }
   for (const name of schema.namespaces.keys()) await planIndexes(log, schema, name, plan)
