@@ -1,7 +1,7 @@
 import { decode, encode } from '@cipherlog/core'
 import { commandBundle, entryKinds, leafRecord, signedCommandBundle, verdicts } from '@cipherlog/format'
 import { builtInMachines } from '@cipherlog/machine'
-import type { NewPoll } from '@cipherlog/operator'
+import { Operator, requestToJoin, type NewPoll } from '@cipherlog/operator'
 import { afterEach, expect, test, vi } from 'vitest'
 import type { Cipherlog } from '../cipherlog.ts'
 import type { TestLog } from '../fixtures/test-log.fixture.ts'
@@ -228,4 +228,43 @@ test('an ended key or grant counts for a poll only if it ended after the poll wa
     .map(({ name }) => registry.clientInPoll(registry.client(client)!, name))
     .map(({ earlierKeys, earlierVoteGrants }) => `${earlierKeys!.length} ${earlierVoteGrants!.length}`)
   expect(counts).toEqual(['1 1', '0 0'])
+})
+
+async function voterOf(rulesVersion: number) {
+  const { testLog, guest, people, ...others } = await testTrustees(rulesVersion)
+  const text = await contributed({ testLog, guest, people, ...others }, [0, 1, 2, 0, 1])
+  const [own, keyring] = [new Keyring(), new Keyring()]
+  own.addNameKey(guest.cluster, guest.random)
+  await others.operator.invite(await requestToJoin(own, guest.cluster), { grants: [] })
+  const operator = new Operator(await testLog.connect({ keyring: own }), { signers: [testLog.genesis.operator] })
+  const { keyset } = await operator.createTrusteesKeyset(text)
+  const closesAt = testLog.clock.time + 1000
+  await operator.createPoll({ name: 'lunch', keyset, options: ['pasta', 'curry'], closesAt, ballotsMin: 1 })
+  const grants = [{ namespaces: 'lunch', operations: ['vote'] }]
+  await operator.invite(await requestToJoin(keyring, guest.cluster), { grants, reads: false })
+  return { testLog, guest, people, operator, closesAt, voter: await testLog.connect({ keyring }) }
+}
+
+test.for([true, false])('a voter and its successor share one ballot (stolen: %s)', async (stolen) => {
+  const { testLog, guest, people, operator, closesAt, voter } = await voterOf(8)
+  if (stolen) await voter.poll('lunch').vote(['curry'])
+  const successor = new Keyring()
+  await operator.replaceClient(voter.identity!.client, { stolen, successor })
+  const heir = await testLog.connect({ keyring: successor })
+  if (!stolen) await heir.poll('lunch').vote(['curry'])
+  const [first, second] = stolen ? [voter, heir] : [heir, voter]
+  await expect(second.poll('lunch').vote(['pasta'])).rejects.toMatchObject({ code: 'ERR_REJECTED_VOTED' })
+  testLog.clock.time = closesAt
+  for (const trustee of people.slice(1)) await trustee.poll('lunch').open()
+  expect(await guest.poll('lunch').result()).toMatchObject({
+    voters: [first.identity!.client],
+    counts: [{ votes: 0 }, { votes: 1 }],
+  })
+})
+
+test('under rules without successors, a stolen voter is revoked and gets none', async () => {
+  const { operator, voter } = await voterOf(7)
+  await expect(
+    operator.replaceClient(voter.identity!.client, { stolen: true, successor: new Keyring() }),
+  ).rejects.toThrow(/is revoked, but .* would have a second ballot/)
 })

@@ -50,12 +50,11 @@ function vote(context: CommandContext, ballot: Uint8Array): Verdict {
   const { namespace, state, logTime } = context
   const { opensAt, closesAt } = namespace.poll!
   if (logTime < opensAt || logTime >= closesAt) return verdicts.pollClosed
-  const client = context.client!
-  const voter = stateKeys.voter(namespace.name, client)
+  const voter = stateKeys.voter(namespace.name, context.voter!)
   if (state.get(voter) !== undefined) return verdicts.voted
   const tally = tallyOf(context)
   state.put(voter, encode(storedVoter, { ballot: tally.ballots }))
-  state.put(stateKeys.tally(namespace.name), encode(pollTally, withBallot(tally, client, ballot)))
+  state.put(stateKeys.tally(namespace.name), encode(pollTally, withBallot(tally, context.client!, ballot)))
   return verdicts.applied
 }
 

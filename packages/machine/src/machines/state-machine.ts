@@ -38,6 +38,8 @@ export interface CommandContext {
   readonly kept?: KeyRange | undefined
   /** The client that has signed the command, 16 bytes. */
   readonly client?: Uint8Array
+  /** For the machine `poll`: the first client of the signer's line, because a client and its successors share one ballot. */
+  readonly voter?: Uint8Array | undefined
 }
 
 export interface StateMachine {

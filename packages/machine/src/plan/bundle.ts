@@ -559,6 +559,7 @@ function applyCommand(
       valueMarks: context.valueMarks,
       kept: context.log.kept,
       client: bundle.client,
+      voter: route.namespace!.poll && context.registry.firstOfLine(bundle.client),
       slicesPerCellMax: slicesPerCellMax(context.registry, head.suite),
       leaf: of.leaf,
       command: of.command,

@@ -86,7 +86,7 @@ export const stateKeys = {
   /** The names that clients have given a cell. */
   cellNames: (namespace: string, key: Uint8Array) => concatBytes(cellNamesPrefix, utf8(namespace), separator, key),
   tally: (poll: string) => concatBytes(pollPrefix, utf8(poll), separator),
-  /** A client that has voted. */
+  /** The first client of a line that has voted. */
   voter: (poll: string, client: Uint8Array) => concatBytes(pollPrefix, utf8(poll), separator, client),
   seen: (treeSize: number) => concatBytes(statePrefixes.seen, u64(treeSize)),
   quarantine: (index: number, digest: Uint8Array) => concatBytes(statePrefixes.quarantines, u64(index), digest),

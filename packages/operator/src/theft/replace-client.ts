@@ -76,10 +76,6 @@ async function beginReplacement(
   keyring: Keyring,
   onSuccessor: ReplaceClientOptions['onSuccessor'],
 ): Promise<ReplacedClient> {
-  if (client.grants.some(({ operations }) => operations.includes('vote')))
-    throw new RangeError(
-      'a voter and its successor would each have a ballot; run `cipherlog clients change-key` in its folder',
-    )
   const successor = await addSuccessor(job, client, keyring)
   if (!job.hasDrafted) await onSuccessor?.()
   return { successor, ...job.finish(client) }
@@ -144,6 +140,10 @@ async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyr
   const { cluster, random } = events.log
   const { id, label, grants, reader, revoked } = client
   if (isMarkedAsKit(client)) throw new CipherlogError('ERR_USAGE', 'Make a new kit with `cipherlog kit create FILE`.')
+  if (events.registry.rulesVersion < successorsSince && grants.some(({ operations }) => operations.includes('vote'))) {
+    const message = `Under rules ${events.registry.rulesVersion}, the successor of a voter would have a second ballot, so none was added. Raise the rules with \`cipherlog cluster rules ${successorsSince}\`, or add a new client once the polls have closed.`
+    throw new CipherlogError('ERR_USAGE', message)
+  }
   const request = await requestToJoin(keyring, cluster, random)
   const own = keyring.identity(cluster)!.client
   if (equalBytes(own, id)) throw new RangeError('the successor must be an empty keyring, and not that of the client')

@@ -8,7 +8,7 @@ import { PollReplay } from './replay.ts'
 
 type Signed = readonly [client: Writer, command: Command]
 
-const cluster = await FixtureCluster.build({ rulesVersion: 4, setUp: () => [] })
+const cluster = await FixtureCluster.build({ rulesVersion: 8, setUp: () => [] })
 const poll = new FixturePoll(cluster)
 const [di, ed, flo, stranger] = ['di', 'ed', 'flo', 'stranger'].map((name) => new Writer(cluster, name)) as [
   Writer,
@@ -16,6 +16,7 @@ const [di, ed, flo, stranger] = ['di', 'ed', 'flo', 'stranger'].map((name) => ne
   Writer,
   Writer,
 ]
+const heir = new Writer(cluster, 'heir')
 const registry = Registry.fromGenesis(cluster.signedGenesis)
 const operations: KeyOperation[] = [
   poll.createKeyset,
@@ -23,6 +24,7 @@ const operations: KeyOperation[] = [
   poll.createPoll,
   ...[di, ed, flo].map(({ name }) => cluster.addClient(name, [{ namespaces: 'lunch', operations: ['vote'] }])),
   cluster.addClient('stranger', [{ namespaces: 'dinner', operations: ['vote'] }]),
+  { ...cluster.addClient('heir', [{ namespaces: 'lunch', operations: ['vote'] }]), replaces: flo.id } as KeyOperation,
   { type: 'setGrants', client: ed.id, grants: [] },
   { type: 'revokeClient', client: flo.id, reason: 'has left' },
 ]
@@ -70,6 +72,7 @@ test('a ballot does not count in a poll of the same name whose options are in an
 
 test.each<[string, () => Signed[], string]>([
   ['a second ballot', () => [ballots[0], voted(di, [0, 1])], '#1 is the second ballot'],
+  ['a ballot of a successor', () => [ballots[2], voted(heir, [0, 1])], '#1 is the second ballot'],
   ['a ballot without a grant', () => [voted(stranger, [0, 1])], '#0 is of a client that was never allowed'],
   ['a ballot of 1,000', () => [ballots[0], voted(ed, [1000, 0]), ballots[2]], '#1 has an invalid proof'],
   ['a copied ballot', () => [ballots[0], [ed, first]], '#1 has an invalid proof'],

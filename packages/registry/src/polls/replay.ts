@@ -36,7 +36,7 @@ export class PollReplay {
   readonly #name: string
   readonly #poll: PollDefinition
   #tally: PollTally
-  /** By id in hex, in the order of their ballots. */
+  /** By the id of their line's first client in hex, in the order of their ballots. */
   readonly #voters = new Map<string, Uint8Array>()
   readonly #shares = new Map<number, Uint8Array>()
   /** `finish` checks these first, so that nothing unproven leaves this class. */
@@ -74,14 +74,15 @@ export class PollReplay {
   #addBallot(voter: ClientEntry, { position, context, ciphertext, proof }: ProvenBodies): void {
     if (!wasVoter(this.#registry.clientInPoll(voter, this.#name), this.#name))
       throw this.#invalid(position, 'is of a client that was never allowed to vote')
-    if (this.#voters.has(toHex(voter.id))) throw this.#invalid(position, 'is the second ballot of its voter')
+    const line = toHex(this.#registry.firstOfLine(voter.id))
+    if (this.#voters.has(line)) throw this.#invalid(position, 'is the second ballot of its voter')
     if (this.#shares.size > 0) throw this.#invalid(position, 'is a ballot that follows an opening')
     const statement = ballotStatementOf(this.key.publicKey, this.#poll, context)
     const fits = ciphertext.length === this.#tally.sums.length
     const read = fits ? readProof(() => readBallot(babyJubjub(), statement, { ciphertext, proof })) : undefined
     if (read === undefined) throw this.#invalid(position, 'is a malformed ballot')
     this.#unchecked.push({ position, proof: read })
-    this.#voters.set(toHex(voter.id), voter.id)
+    this.#voters.set(line, voter.id)
     this.#tally = withBallot(this.#tally, voter.id, ciphertext)
   }
 
