@@ -13,7 +13,7 @@ import { plainKv } from '../handle.ts'
 import { declarationsOf } from '../schema/declarations.ts'
 import { checkSchema, type CheckedSchema } from '../schema/define-schema.ts'
 import type { Schema } from '../schema/types.ts'
-import { dataOptionKinds, isOfFile, recordsPerProgress, type DataOptions } from './check-data.ts'
+import { dataOptionKinds, isOfFile, listAll, recordsPerProgress, type DataOptions } from './check-data.ts'
 import { Findings, type DataFindings } from './findings.ts'
 import { BackfillFault, newFormOf } from './new-form.ts'
 
@@ -150,16 +150,10 @@ async function rewriteEach(
     }
   }
 
-  const records = plainKv(log, namespace).list({
-    allPartitions: true,
-    confirmed: true,
-    onProblem: ({ position, error }) => findings.note('unreadable', error.code, { position }),
-    signal,
-  })
   const running: { readonly done: Promise<void>; readonly bytes: number }[] = []
   let runningBytes = 0
   try {
-    for await (const record of records) {
+    for await (const record of listAll(log, namespace, findings, signal)) {
       if (isOfFile(record)) continue
       if (++report.records % recordsPerProgress === 0)
         onProgress?.({ work: 'backfill', namespace, records: report.records })

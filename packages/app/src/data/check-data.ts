@@ -52,6 +52,9 @@ const sampledAppendsMax = 256
 /** A program without the schema can store files in any `kv` namespace. A rewrite of their records would destroy them. */
 export const isOfFile = ({ partition = '' }: { readonly partition?: string }): boolean => isPartitionOfFiles(partition)
 
+const isOfManifest = ({ partition = '', value }: Pick<WatchEntry, 'partition' | 'value'>): boolean =>
+  partition.startsWith(manifestsPartition('')) && isManifest(value)
+
 /**
  * Reads every record of the declared `kv` and `log` namespaces, and reports those that do not fit the schema. The report has counts,
  * paths and positions, but no names and no values. Each value is judged as it is stored, and as the backfill would leave it. In a log, only
@@ -138,11 +141,10 @@ export async function findRecordWithoutSubject(
       if (lacksAccess(problem)) return 'unreadable'
       // A record that is erased, dropped or damaged shows nothing to anyone.
       if (problem !== undefined) continue
-      const isOfManifest = partition.startsWith(manifestsPartition('')) && isManifest(value)
-      if (machine === 'files' ? !isOfManifest : isOfFile(entry)) continue
+      if (machine === 'files' ? !isOfManifest(entry) : isOfFile(entry)) continue
       if (subjectId !== undefined) continue
       if (machine === 'log') judgeAppend(check, entry)
-      else if (isOfManifest) {
+      else if (machine === 'files' && isManifest(value)) {
         const own = partition.slice(manifestsPartition('').length)
         check.judgeSubject({ position, name, value: value.meta!, ...(own && { partition: own }) })
       } else check.judgeSubject({ ...entry, name, value: value! })
@@ -160,6 +162,21 @@ export async function findRecordWithoutSubject(
   signal?.throwIfAborted()
   log.replicas.connection()
   return 'none'
+}
+
+/** Reports each file without an expiry. Files have no list across partitions, so this also reads their parts. */
+export async function findLastingFiles(
+  log: Cipherlog,
+  namespace: string,
+  { signal, onProgress }: Pick<DataOptions, 'signal' | 'onProgress'>,
+): Promise<DataFindings> {
+  const findings = new Findings(namespace)
+  let records = 0
+  for await (const record of listAll(log, namespace, findings, signal)) {
+    if (++records % recordsPerProgress === 0) onProgress?.({ work: 'check', namespace, records })
+    if (isOfManifest(record) && record.expiresAt === undefined) findings.note('file-without-expiry', '', record)
+  }
+  return findings.split()
 }
 
 export async function checkNamespaces(
@@ -217,15 +234,17 @@ type Scan = (
   signal: AbortSignal | undefined,
 ) => Promise<void>
 
-/** The list is confirmed, because one replica must not be able to hide a record from the check. */
-const readValues: Scan = async (log, namespace, check, onRead, signal) => {
-  const records = plainKv(log, namespace).list({
+/** The list is confirmed, because one replica must not be able to hide a record. */
+export const listAll = (log: Cipherlog, namespace: string, findings: Findings, signal: AbortSignal | undefined) =>
+  plainKv(log, namespace).list({
     allPartitions: true,
     confirmed: true,
-    onProblem: ({ position, error }) => check.findings.note('unreadable', error.code, { position }),
+    onProblem: ({ position, error }) => findings.note('unreadable', error.code, { position }),
     signal,
   })
-  for await (const record of records) {
+
+const readValues: Scan = async (log, namespace, check, onRead, signal) => {
+  for await (const record of listAll(log, namespace, check.findings, signal)) {
     if (isOfFile(record)) continue
     for (const clash of check.judge(record)) await check.confirm(clash, signal)
     onRead()

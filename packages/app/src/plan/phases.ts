@@ -24,7 +24,7 @@ export interface Deployment extends Pick<DataOptions, 'onProgress'> {
 
 export function arrange(tasks: readonly Task[], deployment: Deployment): { steps: Task[]; later: Task[] } {
   const { phase } = deployment
-  const backfills = phase === undefined ? [] : [...planBackfills(deployment), ...planExpiries(deployment)]
+  const backfills = phase === undefined ? [] : [...planBackfills(deployment), ...planExpiries(deployment), ...planFileChecks(deployment)]
   const created = tasks.flatMap(({ action, target }) => (action === 'create-namespace' ? [target] : []))
   const indexed = tasks.flatMap((task) => task.indexed ?? [])
   // Otherwise no step depends on the data or needs a new right, and each client gets its keys after its grants.
@@ -107,6 +107,21 @@ function planExpiries({ log, schema, data, expireExisting, onProgress }: Deploym
       if (problems.length > 0) throw dataError(`Some records of ${target} have not got their expiry`, problems)
     },
   }))
+}
+
+/** Only a new upload gives a file an expiry, so this step can only fail for the files that lack one. */
+function planFileChecks({ log, schema, expireExisting, onProgress }: Deployment): Task[] {
+  return [...schema.namespaces].flatMap(([target, { machine, expiresIn }]): Task[] => {
+    if (!expireExisting || machine !== 'files' || expiresIn === undefined) return []
+    if (log.view.current.registry.namespace(target) === undefined) return []
+    const run: Task['run'] = async (_, { signal }) => {
+      const { findLastingFiles } = await import('../data/check-data.ts')
+      const { problems } = await findLastingFiles(log, target, { signal, onProgress })
+      if (problems.length > 0) throw dataError(`Some files of ${target} cannot get their expiry`, problems)
+    }
+    const message = `Read ${target}, to check that each of its files has an expiry.`
+    return [{ action: 'expire-existing', target, risk: 'safe', eventsMax: 0, message, run }]
+  })
 }
 
 function backfilling({ log, schema, onProgress }: Deployment, declared: CheckedNamespace): Task['run'] {
