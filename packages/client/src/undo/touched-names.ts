@@ -35,7 +35,7 @@ export interface TouchedName {
   /** The records of a file change only together, through the calls of `files`, so an undo can only name it. */
   readonly isFile?: true
   readonly hasLaterWrite: boolean
-  /** Whether its newest write is a put that an erasure has removed. */
+  /** Whether its newest write, or the last that is undone, is a put that an erasure has removed. */
   readonly isErased: boolean
   /** Undefined if it had no value, or if that value is erased. A text says why the value is missing. */
   readonly earlier: EarlierValue | string | undefined
@@ -43,6 +43,7 @@ export interface TouchedName {
 
 interface Write extends Omit<EarlierValue, 'value'> {
   readonly op: string
+  readonly logTime: number
   isUndone: boolean
   /** Only a part of a transaction across groups has it. */
   readonly transaction: string | undefined
@@ -87,7 +88,8 @@ export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: A
     earlier.set(idOf(target), past)
   }
 
-  const hasRetention = log.view.current.registry.namespace(namespace)!.retention?.keepMs !== undefined
+  const keepMs = log.view.current.registry.namespace(namespace)!.retention?.keepMs
+  const hasRetention = keepMs !== undefined
   const now = log.clock.now()
   const touched = (target: Name | undefined, writes: readonly Write[]): TouchedName[] => {
     const last = writes.findLastIndex(({ isUndone }) => isUndone)
@@ -95,7 +97,11 @@ export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: A
     const [newest, before] = [writes.at(-1)!, writes.slice(0, last).findLast(({ isUndone }) => !isUndone)]
     // Retention drops only what is no longer the value of its name.
     const mayBeDropped = hasRetention && (newest.op === 'delete' || (newest.expiresAt ?? Infinity) <= now)
-    const isErased = newest.problem === erased && !mayBeDropped && (newest.op === 'put' || target === undefined)
+    const { op, problem, logTime } = writes[last]!
+    // The erasure has left nothing to undo, and what follows it may be the recovered value, which must not pass for an added one.
+    const isUndoneErased = op === 'put' && problem === erased && logTime + (keepMs ?? Infinity) > now
+    const isErased =
+      isUndoneErased || (newest.problem === erased && !mayBeDropped && (newest.op === 'put' || target === undefined))
     const found = before === undefined ? target && earlier.get(idOf(target)) : valueOf(before, hasRetention)
     return [
       { target, position: writes[last]!.position, hasLaterWrite: last < writes.length - 1, isErased, earlier: found },
@@ -154,7 +160,7 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
     const value = isNamed && !isUndone && logTime < until ? entry.value : undefined
     if (!byKey.has(key)) byKey.set(key, [])
     const expiresAt = expiry && expiryTime(expiry, logTime)
-    byKey.get(key)!.push({ op, position, isUndone, transaction, problem, value, subjectId, withoutSubject, expiresAt })
+    byKey.get(key)!.push({ op, logTime, position, isUndone, transaction, problem, value, subjectId, withoutSubject, expiresAt })
   }
   // Groups apply the parts of a transaction at different times, so the end of the period can lie between them.
   const parts = [...byKey.values()].flat().filter(({ transaction }) => transaction !== undefined)

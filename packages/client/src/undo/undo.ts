@@ -142,7 +142,7 @@ class Undo {
     // An earlier value that merely lacks a subject may be about the erased person. One with another subject, or with none on purpose, is not.
     const isOfAnother =
       typeof earlier === 'object' && (earlier.subjectId !== undefined || earlier.withoutSubject === true)
-    if (isErased && !isOfAnother) return leave(true, 'erased', 'is erased')
+    if (isErased && !isOfAnother) return leave(true, 'erased', hasLaterWrite ? 'was erased' : 'is erased')
     if (target === undefined) return leave(skipMissing, 'missing', 'has no value that opens')
     let present: Read | undefined
     try {

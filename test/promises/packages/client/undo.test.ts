@@ -194,6 +194,19 @@ test.each([false, true])('a later write is overwritten only on request (index: %
   expect(await state()).toEqual({ a: 1, b: 1, c: 1 })
 })
 
+test('a value that was put back after an erasure does not pass for one that the mistake has added', async () => {
+  const { log, orders, state, mistake } = await started()
+  await orders.put('a', 1, { subject: 'ada' })
+  const undo = await mistake(async () => {
+    await orders.put('a', 0, { subject: 'ada' })
+    await log.eraseSubject('ada')
+  })
+  await orders.put('a', 1, { subject: 'ada' })
+  for (const options of [{}, { later: 'overwrite' } as const])
+    expect(await undo(options)).toMatchObject({ changes: [], left: [{ name: 'a', reason: 'erased' }] })
+  expect(await state()).toEqual({ a: 1 })
+})
+
 test('the writes of another client in the period stay, and a period without writes is an error', async () => {
   const { operator, keyring, identity, connect, orders, state, mistake } = await started()
   const other = await operator.addClient({ grants: [everything], keyring: new Keyring() })
