@@ -37,11 +37,11 @@ async function run(program: string, ...args: string[]): Promise<string> {
 const store = (): string[] => ['--storage-driver', 'vfs', '--root', `${folder}/images`, '--runroot', `${folder}/run`]
 const buildah = (...args: string[]): Promise<string> => run('buildah', ...store(), ...args)
 
-/** What the image of Node has: Debian, Node with npm, and the user `node`. */
+/** What the image of Node has: Debian, Node with npm and the library that it links, and the user `node`. */
 async function makeBase(name: string): Promise<void> {
   const container = await buildah('from', 'scratch')
   const files = await buildah('mount', container)
-  await run('debootstrap', '--variant=minbase', 'bookworm', files)
+  await run('debootstrap', '--variant=minbase', '--include=libatomic1', 'bookworm', files)
   await cp(process.execPath, join(files, 'usr/local/bin/node'))
   const npm = dirname(dirname(await realpath(await run('which', 'npm'))))
   await cp(npm, join(files, 'usr/local/lib/node_modules/npm'), { recursive: true })
