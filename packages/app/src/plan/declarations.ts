@@ -52,7 +52,10 @@ export async function planDeclaration(
           }),
         }
   if (removed.length === 0 && !isLate) return adding
-  const lack = earlier === 'found' ? 'lack theirs' : 'may lack theirs, because this client has no grant or key to check them, or a value is lost'
+  const lack =
+    earlier === 'found'
+      ? 'lack theirs'
+      : 'may lack theirs, because this client has no grant or key to check them, or a value is lost'
   const late = `Record on the log that ${target} has subjects, although earlier records there ${lack}. eraseSubject() and exportSubject() will succeed and miss those records. Only a retention, or the erasure of their names or partitions, removes them.`
   const removal = `Record on the log that ${target} no longer has ${listed(removed)}. Programs and commands without the schema can then omit that unnoticed.`
   const removing: Task = {

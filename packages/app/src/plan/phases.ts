@@ -24,7 +24,10 @@ export interface Deployment extends Pick<DataOptions, 'onProgress'> {
 
 export function arrange(tasks: readonly Task[], deployment: Deployment): { steps: Task[]; later: Task[] } {
   const { phase } = deployment
-  const backfills = phase === undefined ? [] : [...planBackfills(deployment), ...planExpiries(deployment), ...planFileChecks(deployment)]
+  const backfills =
+    phase === undefined
+      ? []
+      : [...planBackfills(deployment), ...planExpiries(deployment), ...planFileChecks(deployment)]
   const created = tasks.flatMap(({ action, target }) => (action === 'create-namespace' ? [target] : []))
   const indexed = tasks.flatMap((task) => task.indexed ?? [])
   // Otherwise no step depends on the data or needs a new right, and each client gets its keys after its grants.

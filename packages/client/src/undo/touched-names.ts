@@ -160,7 +160,9 @@ async function readWrites(log: LogContext, undo: CheckedUndo, signal: AbortSigna
     const value = isNamed && !isUndone && logTime < until ? entry.value : undefined
     if (!byKey.has(key)) byKey.set(key, [])
     const expiresAt = expiry && expiryTime(expiry, logTime)
-    byKey.get(key)!.push({ op, logTime, position, isUndone, transaction, problem, value, subjectId, withoutSubject, expiresAt })
+    byKey
+      .get(key)!
+      .push({ op, logTime, position, isUndone, transaction, problem, value, subjectId, withoutSubject, expiresAt })
   }
   // Groups apply the parts of a transaction at different times, so the end of the period can lie between them.
   const parts = [...byKey.values()].flat().filter(({ transaction }) => transaction !== undefined)
