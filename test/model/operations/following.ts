@@ -227,7 +227,8 @@ async function* changesOf(
   const options: ChangeOptions = {
     allPartitions: handle.partition === 'all',
     acceptedLosses: scene.model.acceptedLosses(),
-    onProblem: ({ position, error }) => assert.fail(`the changes pass ${position}: ${error.message}`),
+    // `checkEntries` notices if a change that is owed has passed for a dropped one.
+    onProblem: ({ position, error }) => assert.equal(error.code, 'ERR_ERASED', `the changes pass ${position}`),
     ...more,
   }
   const machine = logNamespaces.some((each) => each === namespace) ? 'log' : 'kv'

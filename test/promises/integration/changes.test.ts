@@ -5,6 +5,7 @@ import { errorCode } from '@cipherlog/core'
 import { readPolicies, suites, type Grant } from '@cipherlog/format'
 import { eventually } from '@cipherlog/testkit/eventually'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { lyingStreams } from '../../support/dishonest/streams.ts'
 import { sendRaw } from '../../support/dishonest/writer.ts'
 import { createWorld, everything, type World } from '../../support/world.ts'
 
@@ -263,6 +264,33 @@ test.each([readPolicies.public, readPolicies.granted])(
     expect([await values(own.kv(name, { partition: 'acme' })), warnings]).toEqual([[5], []])
   },
 )
+
+test.each(['kv', 'log'] as const)('a stream of a %s stops where a retention has overtaken it', async (machine) => {
+  const { name } = await create(machine, { retention: { keepMs: machine === 'kv' ? 0 : 1 } })
+  const first = await (machine === 'kv' ? log.kv(name).put('token', 1) : log.log(name).append(1))
+  await consume(log[machine](name), first.position)
+  const { position } = await (machine === 'kv' ? log.kv(name).delete('token') : log.log(name).append(2))
+  // These nodes answer as they would after dropping every body.
+  const late = await world.connect({ identity: log.identity!, dial: lyingStreams('calls a body erased', 'all') })
+  const stop = { code: 'ERR_ERASED', details: { position } }
+  await expect(consume(late[machine](name), position)).rejects.toMatchObject(stop)
+  await expect(values(late[machine](name), { after: first.position })).rejects.toMatchObject(stop)
+  expect(await values(late[machine](name))).toEqual([])
+
+  const passed: UnreadableValue[] = []
+  await consume(late[machine](name), position, [], { onProblem: (each: UnreadableValue) => passed.push(each) })
+  expect(passed).toMatchObject([{ position, error: stop }])
+})
+
+test('an erased deletion does not stop a stream, although a retention could have dropped it too', async () => {
+  const { name } = await create('kv', { retention: { keepMs: 0 } })
+  const kv = log.kv(name)
+  const { position: after } = await kv.put('token', 1)
+  await kv.delete('token')
+  await kv.erase('token')
+  const late = await world.connect({ identity: log.identity!, dial: lyingStreams('calls a body erased', 'all') })
+  expect(await values(late.kv(name), { after })).toEqual([])
+})
 
 test('the records of files and indexes are no changes', async () => {
   const { name } = await create('kv')

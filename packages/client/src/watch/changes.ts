@@ -54,7 +54,11 @@ export interface ChangeOptions extends Omit<
   readonly consumer?: string | undefined
   /** For a handle without a partition: also yields the changes of every partition, apart from the records that store files. */
   readonly allPartitions?: boolean | undefined
-  /** Called for a value that nobody can open, which the stream then passes. Default: one warning for each writer and cause. */
+  /**
+   * Called for a value that nobody can open, which the stream then passes. Default: one warning for each writer and cause. It is also
+   * called for an event or a deletion that a retention has dropped before the stream read it. By default, the stream then stops with
+   * `ERR_ERASED`.
+   */
   readonly onProblem?: ((problem: UnreadableValue) => void) | undefined
 }
 

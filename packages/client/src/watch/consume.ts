@@ -87,7 +87,7 @@ export class Consumers {
     offsets: Kv<StoredOffset>,
     name: string,
     options: ConsumeOptions,
-    { context = this.#context, selection }: Partial<Pick<Consumer, 'context' | 'selection'>> = {},
+    { context = this.#context, ...ofChanges }: Partial<Pick<Consumer, 'context' | 'selection' | 'onContinue'>> = {},
   ): AsyncGenerator<WatchEntry> {
     const { standby, takeoverMs } = options
     if (takeoverMs !== undefined) {
@@ -98,7 +98,7 @@ export class Consumers {
       ...withLosses(context, options),
       ...(options.skipUnreadable !== true && { withStoredProblems: true as const }),
     }
-    return this.#consume({ context: reading, keyring: this.#keyring, offsets, name, options, selection })
+    return this.#consume({ context: reading, keyring: this.#keyring, offsets, name, options, ...ofChanges })
   }
 
   /** Ends all consumers, and stores their offsets. Undefined if none runs. */

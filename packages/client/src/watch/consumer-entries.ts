@@ -15,16 +15,19 @@ export interface Consumer {
   readonly options: ConsumeOptions
   /** Describes the part of the namespace that `changes` yields. Undefined for `consume`. */
   readonly selection?: string | undefined
+  /** Is called if the consumer continues after an entry. */
+  readonly onContinue?: (() => void) | undefined
 }
 
 /** The selection of all partitions and tags. */
 export const everything = '*'
 
 export async function* entriesAfter(
-  { context, offsets, options: { namespace, waitForNamespace, until, proven } }: Consumer,
+  { context, offsets, onContinue, options: { namespace, waitForNamespace, until, proven } }: Consumer,
   { after, from, since }: ConsumerStart,
   signal: AbortSignal,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
+  if (after !== undefined) onContinue?.()
   const start = after === undefined ? { from, since } : { after }
   const range = { namespace, waitForNamespace, until, proven, ...start, caughtUp: true }
   for await (const entry of follow(context, range, signal)) {

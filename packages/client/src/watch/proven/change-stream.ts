@@ -3,7 +3,8 @@
  * by calling it erased, and an erased value would look like a missing grant.
  *
  * Invariant: the next entry is requested only if this one was yielded, is of no concern to the handle, is gone, or opens for nobody.
- * So the offset of a consumer never passes a value that a key or a grant would open.
+ * So the offset of a consumer never passes a value that a key or a grant would open. It passes a change that a retention has dropped
+ * only if the caller takes such problems.
  */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
@@ -20,6 +21,7 @@ import { erased, type LogContext, type StoredEntry, type WatchEntry } from '../l
 import { describeRecord, opensForNobody, unopened } from '../unreadable.ts'
 import { watch, type CaughtUp } from '../watch.ts'
 import { lost } from './accepted-losses.ts'
+import { Overtaking } from './overtaken.ts'
 
 const operations = { kv: ['put', 'delete'], log: ['append'] }
 
@@ -32,13 +34,21 @@ export async function* followChanges(
   whole.replicas.connection()
   const context = await persistently(whole, query, () => contextOf(whole, query))
   if (context === undefined) return
-  for await (const found of entriesOf(streams, context, query)) {
+  const overtaking = new Overtaking(whole, namespace)
+  for await (const found of entriesOf(streams, context, query, () => (overtaking.continues = true))) {
     if (found.caughtUp === true) {
       yield found
       continue
     }
     const entry = found as StoredEntry
-    if (!concerns(context, query, entry) || entry.problem === erased || entry.problem === lost) continue
+    if (!concerns(context, query, entry) || entry.problem === lost) continue
+    if (entry.problem === erased) {
+      if (!overtaking.mayHaveDropped(entry)) continue
+      const isDropped = await persistently(whole, query, (signal) => overtaking.hasDropped(entry, signal))
+      if (isDropped === undefined) return
+      if (isDropped) reportDropped(options, entry)
+      continue
+    }
     if (machine === 'kv' && hasNewerNameKey(context, entry)) {
       const { view } = whole
       const refresh = () => refreshByQuorum(view, () => view.logs.newestOf(namespace)).then(() => true)
@@ -64,12 +74,12 @@ export async function* followChanges(
 async function persistently<T>(
   { clock, replicas }: LogContext,
   { options: { timeoutMs }, signal }: ChangeQuery,
-  work: () => Promise<T>,
+  work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T | undefined> {
   try {
     return await withDeadline(clock, { timeoutMs, signal }, (deadline) => {
       const ended = deadline === undefined ? replicas.closed : AbortSignal.any([replicas.closed, deadline.signal])
-      return retryUntilAborted(replicas, Infinity, ended, work)
+      return retryUntilAborted(replicas, Infinity, ended, () => work(ended))
     })
   } catch (error) {
     if (!signal.aborted || errorCode(error) !== 'ERR_ABORTED') throw error
@@ -93,16 +103,18 @@ function entriesOf(
   { consumers, offsetsIn }: StreamContext,
   context: LogContext,
   { namespace, partition, tags, options, signal }: ChangeQuery,
+  onContinue: () => void,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const { consumer, offsets, standby, takeoverMs, finishOnAbort, caughtUp, allPartitions } = options
   const { from, after, since, until, acceptedLosses, timeoutMs } = options
   const { onWarning = context.safeguards.onWarning } = options
   const range = { namespace, from, after, since, until, acceptedLosses, onWarning, timeoutMs, signal }
+  if (after !== undefined) onContinue()
   if (consumer === undefined) return watch(context, { ...range, caughtUp })
   const sorted = Object.entries(tags ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))
   const selection = allPartitions === true || (partition !== undefined && !tags) ? everything : JSON.stringify(sorted)
   const ofConsumer = { ...range, standby, takeoverMs, finishOnAbort, skipUnreadable: true }
-  return consumers.consume(offsetsIn(offsets!, partition), consumer, ofConsumer, { context, selection })
+  return consumers.consume(offsetsIn(offsets!, partition), consumer, ofConsumer, { context, selection, onContinue })
 }
 
 /** The signed head decides, so that the unreadable value of another tenant does not stop this one. */
@@ -151,6 +163,13 @@ function changeOf(entry: StoredEntry): Change | Appended {
   const { args } = entry.stored.head
   const expiry = args && argumentsIn(args)?.expiry
   return { op: 'put', name: name!, value: value!, ...(expiry && { expiresAt: expiryTime(expiry, logTime) }), ...facts }
+}
+
+function reportDropped({ onProblem }: ChangeQuery['options'], { op, namespace, position, client }: StoredEntry): void {
+  const message = `The retention of ${namespace} has dropped the ${op === 'delete' ? 'deletion' : 'event'} at ${position} before this stream read it. Keep the records longer than their readers can fall behind. To continue without such changes, pass the option onProblem; if you keep a copy of the data, rebuild it.`
+  const error = new CipherlogError(erased, message, { details: { position } })
+  if (onProblem === undefined) throw error
+  onProblem({ position, client, error })
 }
 
 function report(context: LogContext, options: ChangeQuery['options'], entry: StoredEntry, problem: string): void {

@@ -57,6 +57,7 @@ export class GoneBodies {
   readonly #contexts: () => Promise<LogContext[]>
   readonly #isRead: (namespace: string) => boolean
   readonly #rules: RemovalRules
+  readonly #onlyErasures: boolean
   /** By the origin of the claim. */
   readonly #searches = new Map<string, Search>()
   readonly #keysetsWithErasure = new Set<string>()
@@ -66,7 +67,14 @@ export class GoneBodies {
   #streams = 0
   #refreshedAt = -Infinity
 
-  constructor(whole: LogContext, contexts: () => Promise<LogContext[]>, isRead: (namespace: string) => boolean) {
+  /** @param onlyErasures - no retention explains a body. */
+  constructor(
+    whole: LogContext,
+    contexts: () => Promise<LogContext[]>,
+    isRead: (namespace: string) => boolean,
+    onlyErasures = false,
+  ) {
+    this.#onlyErasures = onlyErasures
     this.#whole = whole
     this.#contexts = contexts
     this.#isRead = isRead
@@ -134,7 +142,7 @@ export class GoneBodies {
     // A search notes only the newest write of a key, so the earliest possible end counts.
     const lifetime = hasEnded ? { writtenAt: logTime, endedAt: logTime } : undefined
     const retention =
-      lifetime && !isErased
+      lifetime && !isErased && !this.#onlyErasures
         ? await rules.retentionFor(head.namespace, lifetime, this.#now, signal)
         : new RetentionPeriods()
     // Further facts can only add reasons, and the caller searches up to the present before it fails.
