@@ -24,5 +24,9 @@ export const builtInOperations: readonly string[] = [...usualOperations, 'erase'
 
 export const formatGrant = ({ namespaces, operations }: Grant): string => `${namespaces}: ${operations.join(', ')}`
 
+/** As {@link formatGrant}, with the end of a temporary grant. A signed time can lie beyond the last `Date`. */
+export const formatGrantWithEnd = (grant: Grant): string =>
+  `${formatGrant(grant)}${grant.notAfter === undefined ? '' : ` until ${new Date(grant.notAfter).toJSON() ?? grant.notAfter}`}`
+
 /** Erasure is irreversible, so it is granted only by name, and to the client of the cluster's owner. */
 export const everything: Grant = { namespaces: '*', operations: [...usualOperations, 'erase'] }

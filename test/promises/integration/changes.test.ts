@@ -200,6 +200,15 @@ describe('a reader that cannot open a value', () => {
   })
 })
 
+test('a reader that only asks for its key keeps the end of its grant', async () => {
+  const [{ name }, { client }] = [await create('kv'), await invite()]
+  const temporary = { ...reading(name), notAfter: Date.now() + 3_600_000 }
+  await operator.setGrants(client, [temporary])
+  const { grants, given } = await operator.setGrants(client, [reading(name)], { add: true, read: true })
+  expect([grants, given]).toMatchObject([[temporary], [{ namespaces: [name] }]])
+  expect((await operator.setGrants(client, [reading(name)], { add: true })).grants).toHaveLength(2)
+})
+
 test('values that nobody can open are reported and passed', async () => {
   const { name: namespace } = await create('kv')
   const { key } = await log

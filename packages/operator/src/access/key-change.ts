@@ -75,7 +75,18 @@ export class KeyChange {
     const present = (known?.grants ?? []).flatMap((each) =>
       joinGrants(given.named, [each]).length === given.named.length ? resolveGrants(registry, [each]) : [each],
     )
-    this.grants = wish.add ? joinGrants(present, wish.named) : [...wish.named]
+    // A call that only asks for the keys must not make a temporary grant permanent.
+    const asksForKeys = ({ namespaces, operations, notAfter }: Grant) =>
+      wish.read &&
+      notAfter === undefined &&
+      operations.join() === 'read' &&
+      findGrant(present, namespaces, 'read', logTimeOf(log))?.notAfter !== undefined
+    this.grants = wish.add
+      ? joinGrants(
+          present,
+          wish.named.filter((each) => !asksForKeys(each)),
+        )
+      : [...wish.named]
     this.surplus = openedBy(log, wish.client, registry).filter(
       ({ namespaces }) => namespaces.length > 0 && !namespaces.some((name) => this.#allows(this.grants, name)),
     )

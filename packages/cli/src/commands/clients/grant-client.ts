@@ -1,7 +1,7 @@
 /** `cipherlog clients grant`: sets the grants of a client, and lets its keys follow them. */
 import { UsageError } from '@cipherlog/common/exit-codes'
 import type { Grant } from '@cipherlog/format'
-import { formatGrant } from '@cipherlog/format/grant-operations'
+import { formatGrantWithEnd } from '@cipherlog/format/grant-operations'
 import { shownGrant, shownNames } from '@cipherlog/registry/statistics-names'
 import { clientNamed } from '../../session/lookups.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
@@ -71,7 +71,7 @@ async function grant(context: Context, name: string, options: GrantOptions): Pro
   if (done.rotated.length > 0)
     output.note(`${name} still opens all that was written until now in ${namesIn(done.rotated)}.`)
   const lines = [
-    `From leaf ${done.leaf} on ${name} may do this only: ${done.grants.map((each) => formatGrant(shownGrant(each))).join('; ')}.`,
+    `From leaf ${done.leaf} on ${name} may do this only: ${done.grants.map((each) => formatGrantWithEnd(shownGrant(each))).join('; ')}.`,
     ...(done.rotated.length === 0 ? [] : [`It opens no new value of ${namesIn(done.rotated)}.`]),
     ...(done.given.length === 0 ? [] : [`It opens new values of ${namesIn(done.given)}.`]),
     ...done.given.flatMap((each) => (each.opensOlder ? [`No older value of ${namesIn([each])} needs a rewrap.`] : [])),

@@ -1,7 +1,7 @@
 /** `cipherlog clients list`: the clients with their grants, and who can open new values. */
 import { accessWarnings } from '@cipherlog/cluster/doctor/access-findings'
 import { toHex } from '@cipherlog/core'
-import { formatGrant } from '@cipherlog/format/grant-operations'
+import { formatGrantWithEnd } from '@cipherlog/format/grant-operations'
 import { logTimeOf } from '@cipherlog/operator/access'
 import { accessOf, describeReason, differencesOf, type Opener } from '@cipherlog/registry/access'
 import { shownGrant, shownNames } from '@cipherlog/registry/statistics-names'
@@ -34,7 +34,7 @@ export async function listClients(context: Context): Promise<void> {
     toHex(client.id),
     onOneLine(client.label ?? ''),
     client.revoked === undefined ? 'active' : `revoked: ${client.revoked.reason}`,
-    client.grants.map((grant) => formatGrant(shownGrant(grant, registry))).join('; '),
+    client.grants.map((grant) => formatGrantWithEnd(shownGrant(grant, registry))).join('; '),
     describe(byClient.get(client)),
   ])
   output.result(
