@@ -1,6 +1,6 @@
 /** One lost value costs one value: backups, audits and restores continue past it. */
 import * as fs from 'node:fs'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { loadMachine } from '@cipherlog/server'
 import { backupsIn } from '@cipherlog/storage/backup-folder'
 import { readSlot } from '@cipherlog/storage'
@@ -181,8 +181,19 @@ test('a ruined backup of a left-out generation does not hide the older backups o
 test('an older backup neither replaces a ruined one in silence, nor is it hidden by one that cannot be opened', async () => {
   const { series, attempt, cipherlog, use } = await runningNode()
   const { position } = await use((log) => log.log('events').append('early'))
-  await cipherlog('backup', series, '--keep', '3', '--encrypt-to', await identityToRecipient(await generateIdentity()))
+  const encrypted = `${series}-encrypted`
+  await cipherlog(
+    'backup',
+    encrypted,
+    '--keep',
+    '3',
+    '--encrypt-to',
+    await identityToRecipient(await generateIdentity()),
+  )
+  expect((await attempt('backup', encrypted, '--keep', '3')).err).toContain('Pass --encrypt-to')
   await cipherlog('backup', series, '--keep', '3')
+  const oldest = fs.realpathSync(join(encrypted, 'latest'))
+  fs.renameSync(oldest, join(series, basename(oldest)))
   await use((log) => log.log('events').append('late'))
   await cipherlog('backup', series, '--keep', '3')
   await cipherlog('down')

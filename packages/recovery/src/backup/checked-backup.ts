@@ -24,6 +24,7 @@ import { ledgerOptions } from '../ledger-options.ts'
 import { unlessInvalid } from '../rescued-logs/trail-copy.ts'
 import { SingleBases, type SingleBasesOptions } from './bases/single-bases.ts'
 import { addNamedFiles } from './named-files.ts'
+import { isEncrypted } from './decrypted-backup.ts'
 import { encryptBackup } from './encrypted-backup.ts'
 import type { FetchedBackup, FetchOptions } from './fetch-backup.ts'
 import { readableManifest } from './kept-backups.ts'
@@ -88,6 +89,10 @@ export interface CheckedOptions extends Pick<ReviewOptions, 'acceptedOf'> {
  */
 export async function checkedBackup(options: CheckedOptions): Promise<FetchedBackup & Completed> {
   const { target, to, earlier, recipients, ...checks } = options
+  if (recipients.length === 0 && checks.previous?.[0] !== undefined && isEncrypted(checks.previous[0])) {
+    const message = `The last backup in ${shown(target)} is encrypted, and this one would not be. Pass --encrypt-to, or name another folder.`
+    throw new CipherlogError('ERR_USAGE', message)
+  }
   if (recipients.length === 0) return fetchUntilUsable({ ...checks, to, earlier })
   // This command has no key that opens the backup, and its folder may be on storage that must not see plain files.
   const scratch = await scratchFor(target)
