@@ -24,7 +24,8 @@ export interface Copy<State> {
   /**
    * Merges the copy with the value of a name, as the function `sync` does, and returns the copy's new state. Changes that are
    * made meanwhile stay in the copy, and the next call stores them.
-   * @throws TypeError if the copy has synced with another name; CipherlogError `ERR_NOT_FOUND` if that value is gone since.
+   * @throws TypeError if the copy has synced with another name; CipherlogError `ERR_NOT_FOUND` if that value is gone since,
+   *   even if another has taken its place.
    *   A copy from a saved state also fails so if the name has had any value, and has none now.
    */
   sync(values: Kv<State>, name: string, options?: UpdateOptions): Promise<State>
@@ -44,7 +45,7 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
   const writer = toHex(systemRandom.bytes(writerBytes))
   let state = saved
   let target: string | undefined
-  let isStored = false
+  let known: State | undefined
   const isRestored = !isSameValue(saved as Value, type.empty as Value)
   return {
     get state() {
@@ -63,9 +64,10 @@ export function createCopy<State>(type: Mergeable<State>, saved: State = type.em
         throw new TypeError('this copy has the items of another name; create one copy for each name')
       // A saved state does not say whether it was ever stored, but the log does.
       const hadValue = () =>
-        isStored || (isRestored && values.isGone(name, { timeoutMs: options?.timeoutMs, signal: options?.signal }))
-      const merged = await mergeInto({ values, name, hadValue }, type, state, options)
-      isStored ||= !isSameValue(merged as Value, type.empty as Value)
+        known !== undefined ||
+        (isRestored && values.isGone(name, { timeoutMs: options?.timeoutMs, signal: options?.signal }))
+      const merged = await mergeInto({ values, name, hadValue, known }, type, state, options)
+      if (!isSameValue(merged as Value, type.empty as Value)) known = merged
       return (state = type.merge(merged, state))
     },
   }

@@ -110,6 +110,18 @@ test('a copy neither brings a value back that is gone, nor carries its items to 
   await log.close()
 })
 
+test('a copy does not carry erased items into the value that has taken their place', async () => {
+  await using log = await (await testWorld()).connect()
+  const [lists, old, fresh] = [log.kv<MergingSet>('orders'), createCopy(set), createCopy(set)]
+  old.change((list, writer) => set.add(list, writer, 'insulin'))
+  await Promise.all([old.sync(lists, 'room', { subject: 'ada' }), old.sync(lists, 'room', { subject: 'ada' })])
+  await log.eraseSubject('ada')
+  fresh.change((list, writer) => set.add(list, writer, 'tea'))
+  await fresh.sync(lists, 'room', { subject: 'bob' })
+  await expect(old.sync(lists, 'room')).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+  expect(set.values(await fresh.sync(lists, 'room'))).toEqual(['tea'])
+})
+
 test('a copy from a saved state stores nothing under a name whose value is gone, until the caller asks for that', async () => {
   await using log = await (await testWorld()).connect()
   const lists = log.kv<MergingSet>('orders')

@@ -32,11 +32,13 @@ interface Target<State> {
   readonly name: string
   /** Is asked if the name has no value. If true, the copy must not bring that value back. */
   readonly hadValue?: () => boolean | Promise<boolean>
+  /** A state that the name has had. A value that does not contain it has taken the place of that one. */
+  readonly known?: State | undefined
 }
 
 /** As {@link sync}. */
 export async function mergeInto<State>(
-  { values, name, hadValue }: Target<State>,
+  { values, name, hadValue, known }: Target<State>,
   { empty, merge, reusedWriter }: Mergeable<State>,
   copy: State,
   options: UpdateOptions = {},
@@ -44,6 +46,12 @@ export async function mergeInto<State>(
   let merged = copy
   const change = async (there: State | undefined): Promise<Sealable<State> | undefined> => {
     if (there === undefined && (await hadValue?.()) === true) throw valueGone(values.namespace)
+    if (
+      there !== undefined &&
+      known !== undefined &&
+      !isSameValue(merge(there, known) as Value, merge(there, there) as Value)
+    )
+      throw valueGone(values.namespace)
     const writer = there === undefined ? undefined : reusedWriter?.(there, copy)
     if (writer !== undefined) throw writerReused(values.namespace, writer)
     merged = there === undefined ? copy : merge(there, copy)
