@@ -82,7 +82,8 @@ test('a group moves to a node that only follows the root log, and no acknowledge
   for (let n = written - 20; n < written; n++) expect((await orders.get(`order ${n % 20}`))?.value).toBe(n)
   const data = (node: number): string => join(directory, 'nodes', String(node), 'data')
   const trail = join(data(4), 'groups', group, 'trail')
-  expect(await cipherlog('audit', 'verify', join(data(1), 'trail'), '--group', trail)).toMatchObject({ valid: true })
+  const audit = ['audit', 'verify', join(data(1), 'trail'), '--group', trail, '--allow-missing-groups']
+  expect(await cipherlog(...audit)).toMatchObject({ valid: true })
 
   // With a voter down, either change would leave the cosigners without a quorum.
   for (const node of ['1', '2']) await cipherlog('down', '--node', node)

@@ -2,7 +2,7 @@
  * Nodes of the newest release and of the present version in one cluster, which the release has made, under writes of clients of
  * both. Each node changes its version as an operator does it: stop, start the other program on the same files.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, globSync } from 'node:fs'
 import { appendFile, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -211,8 +211,14 @@ export class MixedCluster {
     }
     // A root log with groups grows as long as they do, so its trails need not end at the same leaf.
     await this.#cluster.stopNodes()
-    for (const { trailDirectory } of this.#cluster.nodes) {
-      expect(await this.command('audit', 'verify', trailDirectory)).toMatchObject({ valid: true })
+    const { nodes } = this.#cluster
+    const groups = nodes.flatMap(({ trailDirectory }) =>
+      globSync('*/trail', { cwd: join(trailDirectory, '../groups') }).map(dirname),
+    )
+    for (const [i, { trailDirectory }] of nodes.entries()) {
+      // Only a node from which a group has moved away may have a gap.
+      const gap = groups.every((group) => this.hasTrail(i + 1, group)) ? [] : ['--allow-missing-groups']
+      expect(await this.command('audit', 'verify', trailDirectory, ...gap)).toMatchObject({ valid: true })
     }
   }
 
