@@ -85,11 +85,15 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
   let lies: number
 
   /** The liar answers these requests first, so it is part of each quorum. */
-  function lie(methods: readonly string[], answer: Intercept): void {
+  function lie(
+    methods: readonly string[],
+    answer: Intercept,
+    othersAfter = (): Promise<unknown> => sleep(systemClock, 20),
+  ): void {
     lies = 0
     testLog.intercept = async (call, next) => {
       if (!methods.includes(call.method)) return next()
-      if (call.endpoint !== testLog.endpoints[liar]) return sleep(systemClock, 20).then(next)
+      if (call.endpoint !== testLog.endpoints[liar]) return othersAfter().then(next)
       lies++
       return answer(call, next)
     }
@@ -175,10 +179,13 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
 
   test('or keep a read busy after its end, by inventing parts', async () => {
     const stop = new AbortController()
-    lie(['cells'], async (_, next) => {
+    // The others would end the read by themselves, if they answered before the third lie.
+    const stopped = new Promise((resolve) => stop.signal.addEventListener('abort', resolve))
+    const invent: Intercept = async (_, next) => {
       if (lies === 3) stop.abort()
       return { ...((await next()) as Listed), cells: [{ key: Uint8Array.of(0, lies), names: [] }], more: true }
-    })
+    }
+    lie(['cells'], invent, () => stopped)
     await expect(flightsOf().read({ signal: stop.signal })).rejects.toThrow()
     await sleep(systemClock, 200)
     expect(lies).toBe(3)
