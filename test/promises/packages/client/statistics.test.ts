@@ -88,12 +88,12 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
   function lie(
     methods: readonly string[],
     answer: Intercept,
-    othersAfter = (): Promise<unknown> => sleep(systemClock, 20),
+    othersAfter = (_endpoint: string): Promise<unknown> => sleep(systemClock, 20),
   ): void {
     lies = 0
     testLog.intercept = async (call, next) => {
       if (!methods.includes(call.method)) return next()
-      if (call.endpoint !== testLog.endpoints[liar]) return othersAfter().then(next)
+      if (call.endpoint !== testLog.endpoints[liar]) return othersAfter(call.endpoint).then(next)
       lies++
       return answer(call, next)
     }
@@ -179,13 +179,13 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
 
   test('or keep a read busy after its end, by inventing parts', async () => {
     const stop = new AbortController()
-    // The others would end the read by themselves, if they answered before the third lie.
+    // One of the others is silent, because together they would end the read before the third lie.
     const stopped = new Promise((resolve) => stop.signal.addEventListener('abort', resolve))
     const invent: Intercept = async (_, next) => {
       if (lies === 3) stop.abort()
       return { ...((await next()) as Listed), cells: [{ key: Uint8Array.of(0, lies), names: [] }], more: true }
     }
-    lie(['cells'], invent, () => stopped)
+    lie(['cells'], invent, async (endpoint) => endpoint === testLog.endpoints[(liar + 1) % 3] && stopped)
     await expect(flightsOf().read({ signal: stop.signal })).rejects.toThrow()
     await sleep(systemClock, 200)
     expect(lies).toBe(3)
