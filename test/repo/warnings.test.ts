@@ -34,8 +34,7 @@ const facts = {
   'It reports a state that an option, an unfinished call or an earlier release has left.': `revoked-client-reads, reader-without-grant,
     reader-in-grace, reader-without-client, keyset-shared, kit-of-former-operator, replacement-unfinished`,
   'It reports on stored data.': `misfit, misfit-until-backfill, partition-missing, duplicate, too-many-values, unreadable,
-    backfill-fails, write-refused, subject-missing, subject-differs, subject-fails, expiry-missing, file-without-expiry,
-    other-machine, not-checked,
+    backfill-fails, write-refused, subject-missing, subject-differs, subject-fails, expiry-missing, other-machine, not-checked,
     time-not-read`,
 }
 

@@ -174,7 +174,7 @@ export async function findLastingFiles(
   let records = 0
   for await (const record of listAll(log, namespace, findings, signal)) {
     if (++records % recordsPerProgress === 0) onProgress?.({ work: 'check', namespace, records })
-    if (isOfManifest(record) && record.expiresAt === undefined) findings.note('file-without-expiry', '', record)
+    if (isOfManifest(record) && record.expiresAt === undefined) findings.note('expiry-missing', 'files', record)
   }
   return findings.split()
 }

@@ -32,8 +32,6 @@ export interface DataFinding {
     | 'subject-fails'
     /** A record lacks the declared expiry, and stays until a put replaces it. */
     | 'expiry-missing'
-    /** A file lacks the declared expiry, which `expireExisting` cannot give it. */
-    | 'file-without-expiry'
     /** No record has the fields of an index or a column, which may be misspelled. */
     | 'field-absent'
     /** The cluster has a namespace of this name, but of another kind. */
@@ -92,10 +90,10 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'subject-differs': () =>
     'the subject is not the declared one, so eraseSubject() with that one misses them, and one with the stored subject removes them, even after a change of their owner. If that is not intended, write them again with the option subject.',
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',
-  'expiry-missing': () =>
-    'the declared expiry is missing, so they stay until a put replaces them. If that is not intended, run `cipherlog apply --after --expire-existing`.',
-  'file-without-expiry': () =>
-    'only a new upload gives a file an expiry. Store these files again or erase them, or leave out --expire-existing.',
+  'expiry-missing': (about) =>
+    about === 'files'
+      ? 'only a new upload gives a file an expiry. Store these files again or erase them, or leave out --expire-existing.'
+      : 'the declared expiry is missing, so they stay until a put replaces them. If that is not intended, run `cipherlog apply --after --expire-existing`.',
   'field-absent': (what) => `none has ${what}. Unless that is new, check the spelling and the letter case.`,
   'other-machine': (machine) => `the cluster gives it the machine ${machine}. Check the schema and the cluster.`,
   'not-checked': (reason) => `${reason}, so nothing was checked there.`,

@@ -119,8 +119,9 @@ function planFileChecks({ log, schema, expireExisting, onProgress }: Deployment)
     if (log.view.current.registry.namespace(target) === undefined) return []
     const run: Task['run'] = async (_, { signal }) => {
       const { findLastingFiles } = await import('../data/check-data.ts')
-      const { problems } = await findLastingFiles(log, target, { signal, onProgress })
-      if (problems.length > 0) throw dataError(`Some files of ${target} cannot get their expiry`, problems)
+      const { problems, warnings } = await findLastingFiles(log, target, { signal, onProgress })
+      const found = [...problems, ...warnings]
+      if (found.length > 0) throw dataError(`Some files of ${target} cannot get their expiry`, found)
     }
     const message = `Read ${target}, to check that each of its files has an expiry.`
     return [{ action: 'expire-existing', target, risk: 'safe', eventsMax: 0, message, run }]
