@@ -37,7 +37,7 @@ async function run(program: string, ...args: string[]): Promise<string> {
 const store = (): string[] => ['--storage-driver', 'vfs', '--root', `${folder}/images`, '--runroot', `${folder}/run`]
 const buildah = (...args: string[]): Promise<string> => run('buildah', ...store(), ...args)
 
-/** What the image of Node has: Debian, Node with npm and the library that it links, and the user `node`. */
+/** Builds a substitute for the official Node image. It contains Debian, Node, npm, libatomic (which Node needs) and the user `node`. */
 async function makeBase(name: string): Promise<void> {
   const container = await buildah('from', 'scratch')
   const files = await buildah('mount', container)

@@ -112,7 +112,7 @@ function planExpiries({ log, schema, data, expireExisting, onProgress }: Deploym
   }))
 }
 
-/** Only a new upload gives a file an expiry, so this step can only fail for the files that lack one. */
+/** A stored file cannot be given an expiry, so this step writes nothing. It fails if a file has none. */
 function planFileChecks({ log, schema, expireExisting, onProgress }: Deployment): Task[] {
   return [...schema.namespaces].flatMap(([target, { machine, expiresIn }]): Task[] => {
     if (!expireExisting || machine !== 'files' || expiresIn === undefined) return []

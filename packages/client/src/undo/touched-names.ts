@@ -98,7 +98,7 @@ export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: A
     // Retention drops only what is no longer the value of its name.
     const mayBeDropped = hasRetention && (newest.op === 'delete' || (newest.expiresAt ?? Infinity) <= now)
     const { op, problem, logTime } = writes[last]!
-    // The erasure has left nothing to undo, and what follows it may be the recovered value, which must not pass for an added one.
+    // An erased write leaves nothing to undo. A later write may have recovered the value, so the name must not be deleted.
     const isUndoneErased = op === 'put' && problem === erased && logTime + (keepMs ?? Infinity) > now
     const isErased =
       isUndoneErased || (newest.problem === erased && !mayBeDropped && (newest.op === 'put' || target === undefined))

@@ -4,7 +4,7 @@
  *
  * Invariant: the next entry is requested only if this one was yielded, is of no concern to the handle, is gone, or opens for nobody.
  * So the offset of a consumer never passes a value that a key or a grant would open. It passes a change that a retention has dropped
- * only if the caller takes such problems.
+ * only if the caller has given `onProblem`.
  */
 import { CipherlogError, errorCode, toHex } from '@cipherlog/core'
 import { argumentsIn, expiryTime, partitionOfKey, verdicts } from '@cipherlog/format'
