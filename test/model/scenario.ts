@@ -227,6 +227,7 @@ const subjects: Readonly<Record<string, readonly string[]>> = {
   replicated: [
     'propose',
     'proposeBriefly',
+    'eraseMachine',
     'deploy',
     'correctMachine',
     'keepMachine',

@@ -85,7 +85,7 @@ export const tour: readonly Step[] = [
   ...['tenantTransaction', 'tenantRace'].map((op) => ({ op, ...acme })),
   { op: 'tenantSequence', ...acme, next: 'admin' },
   { op: 'vote', by, voter: 'me', choice: 'curry' },
-  ...['propose', 'proposeBriefly'].map((op) => ({ op, kills: true })),
+  ...['propose', 'proposeBriefly', 'eraseMachine'].map((op) => ({ op, kills: true })),
   { op: 'deploy', namespace: 'plans', old: 'running', fault: 'cannot be stored', chooses: true },
   { op: 'changeKey' },
   { op: 'view' },

@@ -6,15 +6,15 @@ import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import type { Cipherlog, CommandFacts, Dial, ListedFile, Replicated } from '@cipherlog/client'
 import { errorCode, toHex } from '@cipherlog/core'
-import { partitionedAppendsSince } from '@cipherlog/registry'
+import { partitionedAppendsSince, partitionErasuresSince } from '@cipherlog/registry'
 import { nodeDial } from '../../../packages/client/src/node/node-connection.ts'
 import { failureOf, lyingStreams, streamLies, type StreamLie } from '../../support/dishonest/streams.ts'
 import type { StoredMachine } from '../model.ts'
 import type { Scene } from '../scene.ts'
 import { sleep } from '../world/sleep.ts'
 import { backUp, restore, stopAll } from './backups.ts'
-import { cluster, groupsOn } from './cluster.ts'
-import { erasing } from './erasing.ts'
+import { cluster, groupsOn, rulesOf } from './cluster.ts'
+import { erased, erasing } from './erasing.ts'
 import { hourMs, oneOf, operation, skipped } from './operation.ts'
 
 export interface RunningInstance {
@@ -80,6 +80,24 @@ export const replicated = {
     await proposeNext(scene, brief, instance)
     if (kills) await scene.cluster.close([instance.log])
     await end(scene, brief, kills ? await start(scene, brief) : instance)
+  }),
+
+  /** A tenant with a machine of its own leaves. The other steps show that the remaining machines keep their snapshots. */
+  eraseMachine: operation('alone', 2, { kills }, async (scene, { kills }) => {
+    if ((await rulesOf(scene)) < partitionErasuresSince || !(await hasMachines(scene))) return skipped
+    const [log, tenant] = [await open(scene), `leaver-${scene.next()}`]
+    const records = log.log<number>(lasting, { partition: tenant })
+    const place = { partition: `replicate/${lasting}/${await records.partitionId()}` }
+    const machine = await records.replicate({ version: 1, initial: () => [], apply: applyRule }, { snapshots, every })
+    await machine.propose(scene.next())
+    if (!kills) await machine.close()
+    await scene.cluster.close([log])
+    const admin = await scene.handle('admin')
+    const stored = () => Array.fromAsync(admin.files(snapshots, place).list({ confirmed: true }))
+    assert.notDeepEqual(await stored(), [], 'a machine has no snapshot')
+    const target = { partition: tenant, namespaces: [lasting, snapshots] }
+    erased(scene, target, await admin.erasePartition(tenant, { namespaces: target.namespaces }))
+    assert.deepEqual(await stored(), [], 'the snapshots of an erased tenant')
   }),
 
   /** A new version changes the rule of the machine. A faulty build of it may come first, and must change nothing. */

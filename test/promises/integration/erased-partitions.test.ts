@@ -302,3 +302,30 @@ test('a replicated machine stops, does not start again, and names the partition 
   await expect(start()).rejects.toMatchObject(stopped)
   expect(await partsOf('', 'snapshots')).toEqual([])
 })
+
+test('an erasure takes the snapshots of the machines that it stops, and no others', async () => {
+  const machine = {
+    version: 1,
+    initial: (): string[] => [],
+    apply: (words: string[], word: string) => words.push(word),
+  }
+  const start = (partition: string) =>
+    log.log<string>('audit', { partition }).replicate(machine, { snapshots: 'snapshots' })
+  for (const partition of ['departing', 'staying']) {
+    const instance = await start(partition)
+    await instance.propose(partition)
+    await instance.close()
+  }
+  const scope = { namespaces: ['snapshots', 'audit'] }
+  const uploads = async () => (await log.countPartition('departing', scope))[0]!.uploads
+  const stored = async () => String(await partsOf('', 'snapshots'))
+  await log.erasePartition('departing', { namespaces: ['snapshots'] })
+  expect(await stored()).toContain('departing')
+  expect(await uploads()).toBeGreaterThan(0)
+
+  await log.erasePartition('departing', scope)
+  expect(await stored()).not.toContain('departing')
+  expect(await stored()).toContain('staying')
+  expect(await uploads()).toBe(0)
+  await expect(start('departing')).rejects.toThrow('its partition was erased')
+})

@@ -19,6 +19,7 @@ import type { FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
 import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
+import { partitionOfSnapshots } from '../replicate/records.ts'
 import { erasePartitionIds, LastErasures } from '../values/erasures.ts'
 import { eraseOperation } from '../values/subject.ts'
 import { checkGrant, refreshByQuorum, requireRules, unknownForErasure } from '../trust/namespaces.ts'
@@ -40,8 +41,8 @@ export interface PartitionErasureOptions<Name extends string = string> extends C
  * public, and `delete` and `envelope` in one with indexes.
  *
  * After the erasure, the partition's names are absent, and its appends have the problem `ERR_ERASED`. Idempotency keys stay used, and
- * running uploads fail. A replicated machine of the partition stops permanently. Its snapshots are in the partition
- * `replicate/NAMESPACE/PARTITION_ID` of their own namespace, which you must erase too. A partition without records is no error.
+ * running uploads fail. A replicated machine of the partition stops permanently, and its snapshots are erased if the call includes
+ * both their namespace and that of its commands. A partition without records is no error.
  */
 export interface PartitionScope<Name extends string = string> extends CallOptions {
   /** `all` means every namespace of the cluster that can have partitions, whether a schema declares it or not. */
@@ -55,7 +56,7 @@ export interface PartitionCount {
   readonly namespace: string
   /** Its appends, or its values with their old versions and deletions. */
   readonly records: number
-  /** The uploads of its files, including replaced, deleted and unfinished ones. */
+  /** The uploads of its files, including replaced, deleted and unfinished ones, and those of its machines' snapshots. */
   readonly uploads: number
 }
 
@@ -90,7 +91,7 @@ export function erasePartition(context: PartitionContext, partition: string, opt
       deadline,
     )
     for (const each of done) last.note(each)
-    for (const { files } of plans) await files?.erase(last)
+    for (const each of plans.flatMap(({ files }) => files)) await each.erase(last)
     // Index entries hold no text, so they go last, where their failure delays no erasure.
     for (const { deleteEntries } of plans) await deleteEntries?.()
     return [...new Set([...done, ...last.all])]
@@ -112,7 +113,7 @@ export function countPartition(
         if (erasesPartition(stored.head)) records = 0
         else if (op !== eraseOperation && problem !== erased) records++
       }
-      counts.push({ namespace: scope.namespace, records, uploads: files?.count ?? 0 })
+      counts.push({ namespace: scope.namespace, records, uploads: files.reduce((sum, { count }) => sum + count, 0) })
     }
     return counts
   })
@@ -175,15 +176,28 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     checkNotPermanent(view.current.registry, scopes, target)
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
   })
+  const isKv = ({ namespace }: NameScope) => view.current.registry.namespace(namespace)!.machine === 'kv'
+  const ofSnapshots = scopes.flatMap((each) => (isKv(each) ? [] : partitionOfSnapshots(each.namespace, idOf(each))))
   const plans = []
   for (const scope of scopes) {
-    const { namespace } = scope
-    const id = { namespace, partition: idOf(scope) }
-    const isKv = view.current.registry.namespace(namespace)!.machine === 'kv'
-    const files = isKv ? await PartitionFiles.find(context, scope, deadline) : undefined
+    const id = { namespace: scope.namespace, partition: idOf(scope) }
+    const files = isKv(scope) ? await findFiles(context, scope, ofSnapshots, deadline) : []
     plans.push({ scope, id, files, deleteEntries: await planEntries(context, scope, deadline) })
   }
   return plans
+}
+
+/** The log does not record which namespace has the snapshots of a machine, so each one is searched. */
+async function findFiles(
+  context: PartitionContext,
+  { namespace, partition: own }: NameScope & { partition: string },
+  ofSnapshots: readonly string[],
+  deadline: Deadline | undefined,
+): Promise<PartitionFiles[]> {
+  const found = await Promise.all(
+    [own, ...ofSnapshots].map((partition) => PartitionFiles.find(context, { namespace, partition }, deadline)),
+  )
+  return found.flatMap((files, i) => (files === undefined || (i > 0 && files.count === 0) ? [] : files))
 }
 
 /**

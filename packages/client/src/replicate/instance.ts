@@ -10,8 +10,16 @@ import { Follower, type FollowedScope } from '../watch/proven/follower.ts'
 import type { Writer } from '../write/writer.ts'
 import type { AnyMachine } from './definition.ts'
 import type { MachineState } from './machine-state.ts'
-import { packProposal, tagsOfKind, type Proposal, type Report, type Request, withKeyLife } from './records.ts'
-import { partitionErased, partitionOfSnapshots, Replay } from './replay.ts'
+import {
+  packProposal,
+  partitionOfSnapshots,
+  tagsOfKind,
+  type Proposal,
+  type Report,
+  type Request,
+  withKeyLife,
+} from './records.ts'
+import { partitionErased, Replay } from './replay.ts'
 import type { Bookmark, Snapshots } from './snapshots.ts'
 
 export interface InstanceContext {

@@ -9,7 +9,7 @@
  * Every record without the tag of a request or report counts as a command, even if it is skipped. The highest version so far governs
  * a command, and the first record of that version fixes the life of the idempotency keys, so a replay repeats the same decisions.
  */
-import { parseJson } from '@cipherlog/core'
+import { parseJson, toHex } from '@cipherlog/core'
 import { isPlain } from '@cipherlog/value/realm'
 import { isCount, keyLifeMsDefault } from './definition.ts'
 
@@ -24,6 +24,10 @@ export type Report = readonly [kind: 'report', id: string, version: number, coun
 
 /** A tag is in the signed head, so it shows that a record was no command even after retention has removed its body. */
 export const tagsOfKind = { compare: { replicate: 'compare' }, report: { replicate: 'report' } } as const
+
+/** The partition of the files with a machine's snapshots. */
+export const partitionOfSnapshots = (namespace: string, partitionId: Uint8Array): string =>
+  `replicate/${namespace}/${toHex(partitionId)}`
 
 /** Instances of 0.6.0 stop at a record with a further field, so the id of a request or report carries the life of the keys. */
 export const withKeyLife = (id: string, keyLifeMs: number | undefined): string =>

@@ -4,13 +4,13 @@
  * Comparisons travel in the log. After the leaf of a request, every instance hashes its state. The first report of that hash
  * decides, and an instance with another hash stops there. So an instance cannot miss a comparison, however far it lags.
  */
-import { CipherlogError, toHex } from '@cipherlog/core'
+import { CipherlogError } from '@cipherlog/core'
 import { appendOperation, erasesPartition, isSelected, type AppendSelection } from '@cipherlog/format'
 import type { StoredEntry } from '../watch/log-entry.ts'
 import type { FollowedLeaf } from '../watch/proven/follower.ts'
 import { keyLifeMsDefault, type AnyMachine } from './definition.ts'
 import { machineStopped, skipAdvice, type MachineState } from './machine-state.ts'
-import { isReport, isRequest, keyLifeOf, unpackProposal } from './records.ts'
+import { isReport, isRequest, keyLifeOf, partitionOfSnapshots, unpackProposal } from './records.ts'
 
 /** A place at which the instances compare their states. */
 export interface Cut {
@@ -148,12 +148,8 @@ function foreignRecord({ position }: StoredEntry): CipherlogError {
   return machineStopped(position, 'the record does not come from propose', advice)
 }
 
-/** The partition of the files with a machine's snapshots. */
-export const partitionOfSnapshots = (namespace: string, partitionId: Uint8Array): string =>
-  `replicate/${namespace}/${toHex(partitionId)}`
-
 export function partitionErased(position: string, snapshotPartition: string): CipherlogError {
-  const advice = `If it has snapshots, erase the partition ${snapshotPartition} in their namespace too. A new machine needs another partition.`
+  const advice = `If the erasure left out the namespace of its snapshots, erase the partition ${snapshotPartition} there. A new machine needs another partition.`
   return machineStopped(position, 'its partition was erased', advice, { snapshotPartition })
 }
 
