@@ -285,10 +285,24 @@ test.each(['kv', 'log'] as const)('a stream of a %s stops where a retention has 
   await expect(consume(late[machine](name), position)).rejects.toMatchObject(stop)
   await expect(values(late[machine](name), { after: first.position })).rejects.toMatchObject(stop)
   expect(await values(late[machine](name))).toEqual([])
+  // A longer retention does not bring the record back.
+  await operator.setRetention(name, 3_600_000)
+  await late.view.refresh()
+  await expect(consume(late[machine](name), position)).rejects.toMatchObject(stop)
 
   const passed: UnreadableValue[] = []
   await consume(late[machine](name), position, [], { onProblem: (each: UnreadableValue) => passed.push(each) })
   expect(passed).toMatchObject([{ position, error: stop }])
+})
+
+test('a consumer is not owed the records that were dropped before its first start, even after a restart', async () => {
+  const { name } = await create('log', { retention: { keepMs: 1 } })
+  const [first, second] = [await log.log(name).append(1), await log.log(name).append(2)]
+  const late = await world.connect({ identity: log.identity!, dial: lyingStreams('calls a body erased', 'all') })
+  expect(await consume(late.log(name), first.position)).toEqual([])
+  expect(await consume(late.log(name), second.position)).toEqual([])
+  const { position } = await log.log(name).append(3)
+  await expect(consume(late.log(name), position)).rejects.toMatchObject({ code: 'ERR_ERASED', details: { position } })
 })
 
 test('an erased deletion does not stop a stream, although a retention could have dropped it too', async () => {

@@ -87,7 +87,7 @@ export class Consumers {
     offsets: Kv<StoredOffset>,
     name: string,
     options: ConsumeOptions,
-    { context = this.#context, ...ofChanges }: Partial<Pick<Consumer, 'context' | 'selection' | 'onContinue'>> = {},
+    { context = this.#context, ...ofChanges }: Partial<Pick<Consumer, 'context' | 'selection' | 'owing'>> = {},
   ): AsyncGenerator<WatchEntry> {
     const { standby, takeoverMs } = options
     if (takeoverMs !== undefined) {

@@ -15,19 +15,19 @@ export interface Consumer {
   readonly options: ConsumeOptions
   /** Describes the part of the namespace that `changes` yields. Undefined for `consume`. */
   readonly selection?: string | undefined
-  /** Is called if the consumer continues after an entry. */
-  readonly onContinue?: (() => void) | undefined
+  /** For `changes`. The first start stores this time with the offset, and later ones take it from there. */
+  readonly owing?: { owedAfter: number } | undefined
 }
 
 /** The selection of all partitions and tags. */
 export const everything = '*'
 
 export async function* entriesAfter(
-  { context, offsets, onContinue, options: { namespace, waitForNamespace, until, proven } }: Consumer,
-  { after, from, since }: ConsumerStart,
+  { context, offsets, owing, options: { namespace, waitForNamespace, until, proven } }: Consumer,
+  { after, from, since, owedAfter }: ConsumerStart,
   signal: AbortSignal,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
-  if (after !== undefined) onContinue?.()
+  if (owing !== undefined && (owedAfter ?? after) !== undefined) owing.owedAfter = owedAfter ?? 0
   const start = after === undefined ? { from, since } : { after }
   const range = { namespace, waitForNamespace, until, proven, ...start, caughtUp: true }
   for await (const entry of follow(context, range, signal)) {

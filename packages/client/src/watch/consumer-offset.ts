@@ -23,6 +23,8 @@ export interface ConsumerStart {
   readonly from?: number | undefined
   /** Milliseconds. */
   readonly since?: number | undefined
+  /** For `changes`: the log time up to which a retention may have dropped records before the first start. */
+  readonly owedAfter?: number | undefined
 }
 
 export interface StoredOffset extends ConsumerStart {
@@ -90,7 +92,10 @@ export class ConsumerOffset {
     offset.#isAwaited = whenFree !== undefined
     for (;;) {
       const stored = await (whenFree?.() ?? offsets.get(name, { signal }))
-      offset.#start = startOf(consumer, stored) ?? (await checkedStart(consumer, signal))
+      offset.#start = startOf(consumer, stored) ?? {
+        ...(await checkedStart(consumer, signal)),
+        owedAfter: consumer.owing?.owedAfter,
+      }
       offset.#last = stored
       try {
         await offset.#put(signal)
@@ -124,7 +129,7 @@ export class ConsumerOffset {
   advance(after: string): void {
     // The last save may still wait for an earlier one, and must not include an entry whose handler the end has cut short.
     if (this.#hasEnded) return
-    this.#start = { after, since: this.#start.since }
+    this.#start = { ...this.#start, after, from: undefined }
     this.#saveSoon(this.#savedAt + savedMsMax - this.#clock.monotonic())
   }
 
@@ -250,7 +255,7 @@ export function startOf(
   stored: Read<StoredOffset> | undefined,
 ): ConsumerStart | undefined {
   const wanted = options.namespace ?? allNamespaces
-  const { after, from, since, namespace = wanted, selection: earlier = everything } = stored?.value ?? {}
+  const { after, from, since, owedAfter, namespace = wanted, selection: earlier = everything } = stored?.value ?? {}
   if (namespace !== wanted) {
     const describe = (each: string): string => (each === allNamespaces ? 'all namespaces' : `the namespace ${each}`)
     const message = `The consumer ${name} reads ${describe(namespace)}, so its offset does not apply to ${describe(wanted)}. Use another name, or delete ${name} in ${offsets.namespace} to start over.`
@@ -273,7 +278,7 @@ export function startOf(
   }
   // Up to 0.6.0, a start in Unix seconds was stored. As milliseconds, it lies before every entry.
   if (since !== undefined && looksLikeSeconds(since)) return { after, from, since: 0 }
-  return (after ?? from ?? since) === undefined ? undefined : { after, from, since }
+  return (after ?? from ?? since) === undefined ? undefined : { after, from, since, owedAfter }
 }
 
 /** Validates the start that the options name. It is stored permanently, so an invalid one must fail first. */

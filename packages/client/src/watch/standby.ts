@@ -126,7 +126,7 @@ class EntrySearch {
   async #read(signal: AbortSignal): Promise<void> {
     for await (const { caughtUp, position } of entriesAfter(this.#consumer, this.#start, signal)) {
       if (caughtUp !== true) return
-      this.#start = { after: position, since: this.#start.since }
+      this.#start = { ...this.#start, after: position }
       this.#isRenewable = true
     }
   }

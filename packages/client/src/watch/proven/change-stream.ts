@@ -34,8 +34,8 @@ export async function* followChanges(
   whole.replicas.connection()
   const context = await persistently(whole, query, () => contextOf(whole, query))
   if (context === undefined) return
-  const overtaking = new Overtaking(whole, namespace)
-  for await (const found of entriesOf(streams, context, query, () => (overtaking.continues = true))) {
+  const overtaking = new Overtaking(whole, namespace, options.after !== undefined)
+  for await (const found of entriesOf(streams, context, query, overtaking)) {
     if (found.caughtUp === true) {
       yield found
       continue
@@ -103,18 +103,17 @@ function entriesOf(
   { consumers, offsetsIn }: StreamContext,
   context: LogContext,
   { namespace, partition, tags, options, signal }: ChangeQuery,
-  onContinue: () => void,
+  owing: Overtaking,
 ): AsyncGenerator<WatchEntry | CaughtUp> {
   const { consumer, offsets, standby, takeoverMs, finishOnAbort, caughtUp, allPartitions } = options
   const { from, after, since, until, acceptedLosses, timeoutMs } = options
   const { onWarning = context.safeguards.onWarning } = options
   const range = { namespace, from, after, since, until, acceptedLosses, onWarning, timeoutMs, signal }
-  if (after !== undefined) onContinue()
   if (consumer === undefined) return watch(context, { ...range, caughtUp })
   const sorted = Object.entries(tags ?? {}).sort(([a], [b]) => (a < b ? -1 : 1))
   const selection = allPartitions === true || (partition !== undefined && !tags) ? everything : JSON.stringify(sorted)
   const ofConsumer = { ...range, standby, takeoverMs, finishOnAbort, skipUnreadable: true }
-  return consumers.consume(offsetsIn(offsets!, partition), consumer, ofConsumer, { context, selection, onContinue })
+  return consumers.consume(offsetsIn(offsets!, partition), consumer, ofConsumer, { context, selection, owing })
 }
 
 /** The signed head decides, so that the unreadable value of another tenant does not stop this one. */

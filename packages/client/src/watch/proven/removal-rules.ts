@@ -75,6 +75,11 @@ export class RemovalRules {
     return new RetentionPeriods()
   }
 
+  /** The latest log time whose records a present or former retention can have dropped by now. It is 0 if there is none. */
+  droppableUntil(namespace: string, now: number): number {
+    return Math.max(0, ...this.#periodsOf(namespace).map(({ keepMs, end }) => Math.min(now, end?.time ?? now) - keepMs))
+  }
+
   hasRetention(namespace: string): boolean {
     return this.#periodsOf(namespace).length > 0
   }
