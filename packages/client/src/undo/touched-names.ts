@@ -97,15 +97,13 @@ export async function touchedNames(log: LogContext, undo: CheckedUndo, signal: A
     const [newest, before] = [writes.at(-1)!, writes.slice(0, last).findLast(({ isUndone }) => !isUndone)]
     // Retention drops only what is no longer the value of its name.
     const mayBeDropped = hasRetention && (newest.op === 'delete' || (newest.expiresAt ?? Infinity) <= now)
-    const { op, problem, logTime } = writes[last]!
+    const [{ op, position, problem, logTime }, hasLaterWrite] = [writes[last]!, last < writes.length - 1]
     // An erased write leaves nothing to undo. A later write may have recovered the value, so the name must not be deleted.
-    const isUndoneErased = op === 'put' && problem === erased && logTime + (keepMs ?? Infinity) > now
+    const isUndoneErased = (op === 'put' || hasLaterWrite) && problem === erased && logTime + (keepMs ?? Infinity) > now
     const isErased =
       isUndoneErased || (newest.problem === erased && !mayBeDropped && (newest.op === 'put' || target === undefined))
     const found = before === undefined ? target && earlier.get(idOf(target)) : valueOf(before, hasRetention)
-    return [
-      { target, position: writes[last]!.position, hasLaterWrite: last < writes.length - 1, isErased, earlier: found },
-    ]
+    return [{ target, position, hasLaterWrite, isErased, earlier: found }]
   }
   const all = [...names.values()].flatMap((target) => {
     // Everything under a later name key was written later.

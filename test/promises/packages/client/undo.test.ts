@@ -194,11 +194,11 @@ test.each([false, true])('a later write is overwritten only on request (index: %
   expect(await state()).toEqual({ a: 1, b: 1, c: 1 })
 })
 
-test('a value that was put back after an erasure does not pass for one that the mistake has added', async () => {
+test.each(['put', 'delete'])('a value that was put back after an erasure survives the undo of a %s', async (op) => {
   const { log, orders, state, mistake } = await started()
   await orders.put('a', 1, { subject: 'ada' })
   const undo = await mistake(async () => {
-    await orders.put('a', 0, { subject: 'ada' })
+    await (op === 'put' ? orders.put('a', 0, { subject: 'ada' }) : orders.delete('a'))
     await log.eraseSubject('ada')
   })
   await orders.put('a', 1, { subject: 'ada' })
