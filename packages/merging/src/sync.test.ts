@@ -122,6 +122,19 @@ test('a copy does not carry erased items into the value that has taken their pla
   expect(set.values(await fresh.sync(lists, 'room'))).toEqual(['tea'])
 })
 
+test('a copy repairs a value that was set back, and leaves one that was emptied', async () => {
+  await using log = await (await testWorld()).connect()
+  const [lists, copy] = [log.kv<MergingSet>('orders'), createCopy(set)]
+  const add = (item: string) => (copy.change((list, writer) => set.add(list, writer, item)), copy.sync(lists, 'room'))
+  const earlier = await add('tea')
+  await add('milk')
+  await lists.put('room', earlier)
+  await add('rice')
+  expect(set.values(await sync(lists, 'room', set)).sort()).toEqual(['milk', 'rice', 'tea'])
+  await lists.put('room', set.empty)
+  await expect(add('salt')).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' })
+})
+
 test('a copy from a saved state stores nothing under a name whose value is gone, until the caller asks for that', async () => {
   await using log = await (await testWorld()).connect()
   const lists = log.kv<MergingSet>('orders')

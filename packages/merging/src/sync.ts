@@ -32,7 +32,7 @@ interface Target<State> {
   readonly name: string
   /** Is asked if the name has no value. If true, the copy must not bring that value back. */
   readonly hadValue?: () => boolean | Promise<boolean>
-  /** A state that the name has had. A value that does not contain it has taken the place of that one. */
+  /** A state that the name has had. A value that is neither a later nor an earlier form of it has taken the place of that one. */
   readonly known?: State | undefined
 }
 
@@ -43,15 +43,14 @@ export async function mergeInto<State>(
   copy: State,
   options: UpdateOptions = {},
 ): Promise<State> {
+  const contains = (a: State, b: State): boolean => isSameValue(merge(a, b) as Value, merge(a, a) as Value)
   let merged = copy
   const change = async (there: State | undefined): Promise<Sealable<State> | undefined> => {
     if (there === undefined && (await hadValue?.()) === true) throw valueGone(values.namespace)
-    if (
-      there !== undefined &&
-      known !== undefined &&
-      !isSameValue(merge(there, known) as Value, merge(there, there) as Value)
-    )
-      throw valueGone(values.namespace)
+    if (there !== undefined && known !== undefined && !contains(there, known)) {
+      // A restore or an undo sets a value back, and the copy then repairs it.
+      if (contains(empty, there) || !contains(known, there)) throw valueGone(values.namespace)
+    }
     const writer = there === undefined ? undefined : reusedWriter?.(there, copy)
     if (writer !== undefined) throw writerReused(values.namespace, writer)
     merged = there === undefined ? copy : merge(there, copy)
@@ -68,6 +67,6 @@ function writerReused(namespace: string, writer: string): CipherlogError {
 }
 
 function valueGone(namespace: string): CipherlogError {
-  const message = `The value in ${namespace} to which this copy belongs is gone, and may have been erased. Nothing was written. Begin again with createCopy(type), or store the old state on purpose with sync(values, name, type, copy.state).`
+  const message = `The value in ${namespace} to which this copy belongs is gone. Nothing was written. If it was erased, begin again with createCopy(type). If a restore or an undo has removed it, store this copy's state with sync(values, name, type, copy.state).`
   return new CipherlogError('ERR_NOT_FOUND', message, { details: { namespace } })
 }
