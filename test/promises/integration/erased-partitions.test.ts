@@ -319,7 +319,7 @@ test('an erasure takes the snapshots of the machines that it stops, and no other
   const scope = { namespaces: ['snapshots', 'audit'] }
   const uploads = async () => (await log.countPartition('departing', scope))[0]!.uploads
   const stored = async () => String(await partsOf('', 'snapshots'))
-  await log.erasePartition('departing', { namespaces: ['snapshots'] })
+  for (const namespace of scope.namespaces) await log.erasePartition('departing', { namespaces: [namespace] })
   expect(await stored()).toContain('departing')
   expect(await uploads()).toBeGreaterThan(0)
 

@@ -19,12 +19,12 @@ import type { FileHost } from '../files/layout.ts'
 import { checkMayWrite } from '../keys/identity.ts'
 import type { NameScope } from '../keys/names.ts'
 import { callOptionKinds, withDeadline, type CallOptions, type Deadline } from '../model/deadline.ts'
-import { partitionOfSnapshots } from '../replicate/records.ts'
+import { partitionOfSnapshots, tagsOfKind } from '../replicate/records.ts'
 import { erasePartitionIds, LastErasures } from '../values/erasures.ts'
 import { eraseOperation } from '../values/subject.ts'
 import { checkGrant, refreshByQuorum, requireRules, unknownForErasure } from '../trust/namespaces.ts'
 import { erased, type LogContext } from '../watch/log-entry.ts'
-import { partitionHistory } from '../watch/partition-history.ts'
+import { hasAppend, partitionHistory } from '../watch/partition-history.ts'
 import type { Done } from '../write/done.ts'
 import type { Writer } from '../write/writer.ts'
 import { planEntries } from './partition-entries.ts'
@@ -177,7 +177,12 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
   })
   const isKv = ({ namespace }: NameScope) => view.current.registry.namespace(namespace)!.machine === 'kv'
-  const ofSnapshots = scopes.flatMap((each) => (isKv(each) ? [] : partitionOfSnapshots(each.namespace, idOf(each))))
+  const ofSnapshots: string[] = []
+  for (const scope of scopes.some(isKv) ? scopes.filter((each) => !isKv(each)) : []) {
+    // Every machine requests a comparison before it stores its first snapshot.
+    if (await hasAppend(context.log, scope, tagsOfKind.compare, deadline?.signal))
+      ofSnapshots.push(partitionOfSnapshots(scope.namespace, idOf(scope)))
+  }
   const plans = []
   for (const scope of scopes) {
     const id = { namespace: scope.namespace, partition: idOf(scope) }

@@ -2,8 +2,9 @@
  * Reads the applied commands of one partition of a `kv` or `log` namespace. A replica finds them through the index of its trail,
  * so the work follows the size of the partition. Nothing proves that the replica has sent all of them.
  */
-import { erasesPartition } from '@cipherlog/format'
+import { appendOperation, erasesPartition } from '@cipherlog/format'
 import { partitionErasuresSince } from '@cipherlog/registry'
+import type { Tags } from '@cipherlog/value/content'
 import type { NameScope } from '../keys/names.ts'
 import { retryTransient } from '../transport/read-retries.ts'
 import { contextsFor, entriesOf, type LogContext, type SealedEntry, type StoredEntry } from './log-entry.ts'
@@ -16,15 +17,17 @@ interface HistoryOptions {
   /** The replica to ask first, counted from the preferred one. */
   readonly replicaOffset?: number
   readonly headsOnly?: boolean
+  /** Selects the appends that have these. */
+  readonly tags?: Tags
 }
 
 export async function* partitionHistory(
   whole: LogContext,
   scope: NameScope,
-  { signal = whole.replicas.closed, replicaOffset = 0, headsOnly = false }: HistoryOptions,
+  { signal = whole.replicas.closed, replicaOffset = 0, headsOnly = false, tags }: HistoryOptions,
 ): AsyncGenerator<SealedEntry & StoredEntry> {
   const { namespace } = scope
-  const selection = whole.reader.names.selectionOf(scope, undefined)
+  const selection = whole.reader.names.selectionOf(scope, tags)
   const context = { ...whole, selection, opensLater: true, withStored: true } as const
   const reading = { ...plainReading(context, namespace), replicaOffset }
   if (headsOnly) {
@@ -61,7 +64,7 @@ export async function logOfPartition(
 export async function readAllHistories(
   context: LogContext,
   scope: NameScope,
-  { signal, headsOnly = false }: Omit<HistoryOptions, 'replicaOffset'>,
+  { signal, headsOnly = false }: Pick<HistoryOptions, 'signal' | 'headsOnly'>,
   see: (entry: SealedEntry & StoredEntry) => unknown,
 ): Promise<void> {
   const { replicas } = await logOfPartition(context, scope, signal)
@@ -70,6 +73,23 @@ export async function readAllHistories(
       for await (const entry of partitionHistory(context, scope, { signal, headsOnly, replicaOffset })) await see(entry)
     }),
   )
+}
+
+/** Whether any replica shows an append of the partition with these tags, even an erased one. */
+export async function hasAppend(
+  context: LogContext,
+  scope: NameScope,
+  tags: Tags,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const { replicas } = await logOfPartition(context, scope, signal)
+  const shows = async (_: string, replicaOffset: number): Promise<boolean> => {
+    for await (const { op } of partitionHistory(context, scope, { signal, headsOnly: true, replicaOffset, tags })) {
+      if (op === appendOperation) return true
+    }
+    return false
+  }
+  return (await Promise.all(replicas.addresses.map(shows))).includes(true)
 }
 
 /** The log time of the newest restore that has repeated the erasure of a partition. No command stands for such an erasure. */
