@@ -79,6 +79,8 @@ test('the example runs, and its machine keeps its state through a split, a backu
   await cipherlog('backup', backup)
   // The module comes from the node, and not from this host's folder.
   expect(JSON.parse(await withMachines(edited, 'backup', join(folder, 'second')))).toMatchObject({ checked: 'restore' })
+  await withMachines(edited, 'backup', join(folder, 'followed'), '--follow', '--once')
+  expect(await readdir(join(folder, 'followed/machines'))).toEqual(await readdir(join(backup, 'machines')))
   await cipherlog('down')
   const audit = ['audit', 'verify', join(directory, 'nodes/1/data/trail')]
   expect(JSON.parse(await withMachines(edited, ...audit, '--machines-dir', machines))).toMatchObject({ valid: true })

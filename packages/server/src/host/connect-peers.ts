@@ -91,6 +91,7 @@ export async function connectPeers(
   const administrators = createClusterServer({
     backups: new BackupSource({
       dataDir: context.config.dataDir,
+      machinesDir: context.config.machinesDir,
       replica: selfId,
       groups,
       onLag: (lagMs) => follower.record(lagMs, clock.now()),

@@ -79,6 +79,8 @@ interface HeldGroups {
 
 export interface BackupSourceOptions {
   readonly dataDir: string
+  /** For {@link readNamedFile}. */
+  readonly machinesDir?: string | undefined
   readonly replica: string
   readonly groups: Pick<
     NodeGroups,
