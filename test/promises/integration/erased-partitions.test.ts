@@ -303,29 +303,32 @@ test('a replicated machine stops, does not start again, and names the partition 
   expect(await partsOf('', 'snapshots')).toEqual([])
 })
 
-test('an erasure takes the snapshots of the machines that it stops, and no others', async () => {
-  const machine = {
-    version: 1,
-    initial: (): string[] => [],
-    apply: (words: string[], word: string) => words.push(word),
-  }
-  const start = (partition: string) =>
-    log.log<string>('audit', { partition }).replicate(machine, { snapshots: 'snapshots' })
-  for (const partition of ['departing', 'staying']) {
-    const instance = await start(partition)
-    await instance.propose(partition)
-    await instance.close()
-  }
-  const scope = { namespaces: ['snapshots', 'audit'] }
-  const uploads = async () => (await log.countPartition('departing', scope))[0]!.uploads
-  const stored = async () => String(await partsOf('', 'snapshots'))
-  for (const namespace of scope.namespaces) await log.erasePartition('departing', { namespaces: [namespace] })
-  expect(await stored()).toContain('departing')
-  expect(await uploads()).toBeGreaterThan(0)
+test.each([[[['audit', 'snapshots']]], [[['audit'], ['snapshots']]], [[['snapshots'], ['audit']]]])(
+  'the erasures in %j take the snapshots of a machine, and leave those of other tenants',
+  async (calls) => {
+    const [leaver, other] = [`leaver by ${calls.join(' then ')}`, 'staying']
+    const machine = {
+      version: 1,
+      initial: (): string[] => [],
+      apply: (words: string[], word: string) => words.push(word),
+    }
+    const start = (partition: string) =>
+      log.log<string>('audit', { partition }).replicate(machine, { snapshots: 'snapshots' })
+    for (const partition of [leaver, other]) {
+      const instance = await start(partition)
+      await instance.propose(partition)
+      await instance.close()
+    }
+    const uploads = async () => (await log.countPartition(leaver, { namespaces: ['snapshots'] }))[0]!.uploads
+    const stored = async () => String(await partsOf('', 'snapshots'))
+    await log.erasePartition(leaver, { namespaces: ['snapshots'], except: ['audit'] })
+    expect(await stored()).toContain(leaver)
+    expect(await uploads()).toBeGreaterThan(0)
 
-  await log.erasePartition('departing', scope)
-  expect(await stored()).not.toContain('departing')
-  expect(await stored()).toContain('staying')
-  expect(await uploads()).toBe(0)
-  await expect(start('departing')).rejects.toThrow('its partition was erased')
-})
+    for (const namespaces of calls) await log.erasePartition(leaver, { namespaces })
+    expect(await stored()).not.toContain(leaver)
+    expect(await stored()).toContain(other)
+    expect(await uploads()).toBe(0)
+    await expect(start(leaver)).rejects.toThrow('its partition was erased')
+  },
+)

@@ -41,8 +41,8 @@ export interface PartitionErasureOptions<Name extends string = string> extends C
  * public, and `delete` and `envelope` in one with indexes.
  *
  * After the erasure, the partition's names are absent, and its appends have the problem `ERR_ERASED`. Idempotency keys stay used, and
- * running uploads fail. A replicated machine of the partition stops permanently, and its snapshots are erased if the call includes
- * both their namespace and that of its commands. A partition without records is no error.
+ * running uploads fail. A replicated machine of the partition stops permanently. Its snapshots count as files of the partition in their
+ * namespace, unless `except` names the log of its commands. A partition without records is no error.
  */
 export interface PartitionScope<Name extends string = string> extends CallOptions {
   /** `all` means every namespace of the cluster that can have partitions, whether a schema declares it or not. */
@@ -177,12 +177,7 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     for (const { namespace } of scopes) await checkNamespace(writer, namespace)
   })
   const isKv = ({ namespace }: NameScope) => view.current.registry.namespace(namespace)!.machine === 'kv'
-  const ofSnapshots: string[] = []
-  for (const scope of scopes.some(isKv) ? scopes.filter((each) => !isKv(each)) : []) {
-    // Every machine requests a comparison before it stores its first snapshot.
-    if (await hasAppend(context.log, scope, tagsOfKind.compare, deadline?.signal))
-      ofSnapshots.push(partitionOfSnapshots(scope.namespace, idOf(scope)))
-  }
+  const ofSnapshots = scopes.some(isKv) ? await partitionsOfSnapshots(context, target, deadline) : []
   const plans = []
   for (const scope of scopes) {
     const id = { namespace: scope.namespace, partition: idOf(scope) }
@@ -190,6 +185,23 @@ async function plan(context: PartitionContext, target: Target, deadline: Deadlin
     plans.push({ scope, id, files, deleteEntries: await planEntries(context, scope, deadline) })
   }
   return plans
+}
+
+/** A machine counts even if the call does not name its log, because a partition can be erased one namespace at a time. */
+async function partitionsOfSnapshots(
+  { log, writer: { view, names } }: PartitionContext,
+  { partition, except }: Target,
+  deadline: Deadline | undefined,
+): Promise<string[]> {
+  const [{ registry }, found] = [view.current, new Array<string>()]
+  for (const namespace of namespacesWithPartitions(registry)) {
+    if (registry.namespace(namespace)!.machine !== 'log' || except.includes(namespace)) continue
+    const scope = { namespace, partition }
+    // Every machine requests a comparison before it stores its first snapshot.
+    if (await hasAppend(log, scope, tagsOfKind.compare, deadline?.signal))
+      found.push(partitionOfSnapshots(namespace, names.selectionOf(scope, undefined).partition))
+  }
+  return found
 }
 
 /** The log does not record which namespace has the snapshots of a machine, so each one is searched. */
