@@ -332,3 +332,11 @@ test.each([[[['audit', 'snapshots']]], [[['audit'], ['snapshots']]], [[['snapsho
     await expect(start(leaver)).rejects.toThrow('its partition was erased')
   },
 )
+
+test('the search for machines needs no right to read their logs', async () => {
+  await create('diary', { machine: 'log', readPolicy: readPolicies.granted })
+  await log.log('diary', { partition: 'writer' }).append('dear diary')
+  await log.kv('scans', { partition: 'writer' }).put('note', 1)
+  await log.erasePartition('writer', { namespaces: ['scans'] })
+  expect(await log.kv('scans', { partition: 'writer' }).get('note')).toBeUndefined()
+})
