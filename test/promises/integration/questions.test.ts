@@ -112,8 +112,8 @@ test('up starts the nodes without a passphrase, and says that it has registered 
 })
 
 test('the rules are not raised', async () => {
-  await refuses('cluster rules 7')
-  await cipherlog('cluster rules 7 --yes')
+  await refuses('cluster rules 8')
+  await cipherlog('cluster rules 8 --yes')
 })
 
 test('no data is erased, dropped or overwritten', async () => {
@@ -133,7 +133,13 @@ test('no data is erased, dropped or overwritten', async () => {
   await refuses('files erase orders scan')
   await refuses('namespaces keep events 1d')
   await refuses('apply ~schema.mjs')
-  await refuses(`undo orders --since ${since} --until ${until}`)
+  await refuses(`undo orders --since ${since} --until ${until} --skip-files`)
+})
+
+test('no log becomes permanent, and no term grows', async () => {
+  await refuses('namespaces create minutes --machine log --permanent 7y')
+  await cipherlog('namespaces create minutes --machine log --permanent 7y --yes')
+  await refuses('namespaces extend minutes 10y')
 })
 
 test('no key is destroyed, or given beyond the grants', async () => {
