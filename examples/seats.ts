@@ -32,10 +32,10 @@ const annsSeat = await reserve('row 1, seat 7', 'ann')
 console.log('ben asks for the same seat:', await reserve('row 1, seat 7', 'ben'))
 await reserve('row 1, seat 8', 'ben', '2s')
 
-// Ann pays.
+// Ann pays, so her seat no longer expires.
 const before = await sold.get('sold')
 await log.atomic([
-  friday.toPut('row 1, seat 7', { guest: 'ann', paid: true }, { ifPosition: annsSeat }),
+  friday.toPut('row 1, seat 7', { guest: 'ann', paid: true }, { ifPosition: annsSeat, expiresAt: null }),
   sold.toPut('sold', (before?.value ?? 0) + 1, { ifPosition: before?.position }),
 ])
 
