@@ -45,7 +45,7 @@ test('an import that shares its pipe with the passphrase puts every record into 
   const input = `${passphrase}\nid,cipherlog.partition,role\n7,east,cook\n7,west,clerk\n`
   expect(await cipherlog('import staff - --name-field id --passphrase-file -', input)).toEqual(ends(0, '2 records'))
   expect((await cluster.log.kv('staff', { partition: 'west' }).get('7'))?.value).toEqual({ role: 'clerk' })
-  expect(await cipherlog('append events --lines -', '{"cipherlog.partition":"east"}')).toEqual(ends(0, 'as data'))
+  expect(await cipherlog('append events --lines -', '{"cipherlog.partition":"east"}')).toEqual(ends(2, 'as data'))
 })
 
 test('a command ends although the pipe of its passphrase stays open', async () => {

@@ -34,5 +34,6 @@ test('a cluster on which 0.5.0 has accepted a loss is upgraded, backed up and re
   const report = JSON.parse(out) as AuditReport
   expect(code).toBe(1)
   expect(report.problems).toMatchObject([{ code: 'ERR_AUDIT_BODY', where: `leaf ${placeOf(hole).leaf}` }])
-  expect(report.leavesReplayed).toBe(report.treeSize)
+  // Both counts include the generation before the restore.
+  expect(report.leavesReplayed).toBe(Object.values(report.leaves).reduce((a, b) => a + b))
 }, 600_000)
