@@ -7,7 +7,14 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { GetPlacementResponse, StatusResponse } from '@cipherlog/api'
-import { CipherlogError, equalBytes, errorCode, pollUntil, systemClock } from '@cipherlog/core'
+import {
+  CipherlogError,
+  equalBytes,
+  errorCode,
+  pollUntil,
+  ProposalOutcomeUnknownError,
+  systemClock,
+} from '@cipherlog/core'
 import type { CosignerMember, NodeKeys } from '@cipherlog/format'
 import {
   connectCluster,
@@ -293,6 +300,12 @@ export class ClusterAdmin {
       try {
         return await call(found.client)
       } catch (error) {
+        // The node's own advice, to resend the same bytes, is meant for writers.
+        if (errorCode(error) === 'ERR_OUTCOME_UNKNOWN') {
+          throw new ProposalOutcomeUnknownError(
+            'The leader has not confirmed the change, which may still take effect. Check `cipherlog cluster status`, or `cipherlog cluster groups` for a group, and repeat the command if the change is missing.',
+          )
+        }
         if (errorCode(error) !== 'ERR_NOT_LEADER' || performance.now() > deadline) throw error
         await sleep(pollMs)
       }

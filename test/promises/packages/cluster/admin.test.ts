@@ -1,6 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { ProposalOutcomeUnknownError } from '@cipherlog/core'
 import { cosignerMemberOf, generateNodeKeys, loadConfig, readNodeKeys } from '@cipherlog/server'
 import { expect, test, vi } from 'vitest'
 import { createCluster } from '../../../../packages/cluster/src/create-cluster.ts'
@@ -52,4 +53,18 @@ test('a node cannot pose as the leader of a group without being a member, or end
     (await admin.moveReports(group, [cosignerMemberOf(member)])).leader?.stage
   expect([await stageWith(keys), await stageWith(generateNodeKeys())]).toEqual(['switching', undefined])
   expect(await admin.status()).toMatchObject({ role: 'leader' })
+})
+
+test('an order without an answer is not sent again, and its error says how to learn the outcome', async () => {
+  await using scope = new AsyncDisposableStack()
+  const { admin, keys, address } = await start(scope)
+  admin.addKeys(keys)
+  await admin.status()
+  const move = vi.spyOn((await admin.replicaAt(address))!, 'moveGroup')
+  move.mockRejectedValue(new ProposalOutcomeUnknownError())
+  await expect(admin.moveGroup(new Uint8Array(16), { goes: keys.peerId })).rejects.toMatchObject({
+    code: 'ERR_OUTCOME_UNKNOWN',
+    message: expect.stringContaining('`cipherlog cluster groups`') as string,
+  })
+  expect(move).toHaveBeenCalledOnce()
 })
