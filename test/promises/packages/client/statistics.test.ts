@@ -91,8 +91,10 @@ describe.each([0, 1, 2])('replica %i cannot shorten a total', (liar) => {
     othersAfter = (_endpoint: string): Promise<unknown> => sleep(systemClock, 20),
   ): void {
     lies = 0
+    const own = testLog
     testLog.intercept = async (call, next) => {
-      if (!methods.includes(call.method)) return next()
+      // The connections of an earlier test may still make calls in the background, which must not count as lies of this one.
+      if (own !== testLog || !methods.includes(call.method)) return next()
       if (call.endpoint !== testLog.endpoints[liar]) return othersAfter(call.endpoint).then(next)
       lies++
       return answer(call, next)
