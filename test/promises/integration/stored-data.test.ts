@@ -527,10 +527,10 @@ test('a record without an expiry gets the declared one neither from a backfill n
   expect(await daysAfter('apply FILE --after --expire-existing --yes')).toEqual([30, 2])
 })
 
-test('--expire-existing fails while a file of any tenant has no expiry', async () => {
-  const declare = (more = '') => `{ namespaces: { scans: { machine: 'files', ${more} } } }`
+test.each(['files', 'kv'])('--expire-existing fails while a file of any tenant has no expiry: %s', async (machine) => {
+  const declare = (more = '') => `{ namespaces: { 'scans-${machine}': { machine: '${machine}', ${more} } } }`
   expect(await command(declare(), 'apply FILE')).toMatchObject({ code: 0 })
-  const scans = owner.files('scans', { partition: 'north' })
+  const scans = owner.files(`scans-${machine}`, { partition: 'north' })
   await scans.put('ada', new Uint8Array(1))
   const expire = () => command(declare(`expiresIn: '30d'`), 'apply FILE --after --expire-existing --yes')
   expect(await expire()).toMatchObject({ code: 1, err: expect.stringContaining('only a new upload') as string })

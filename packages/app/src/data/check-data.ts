@@ -245,6 +245,7 @@ export const listAll = (log: Cipherlog, namespace: string, findings: Findings, s
 
 const readValues: Scan = async (log, namespace, check, onRead, signal) => {
   for await (const record of listAll(log, namespace, check.findings, signal)) {
+    if (isOfManifest(record)) check.judgeExpiry(record, 'files')
     if (isOfFile(record)) continue
     for (const clash of check.judge(record)) await check.confirm(clash, signal)
     onRead()

@@ -92,7 +92,7 @@ const texts: Readonly<Record<Kind, (about: string) => string>> = {
   'subject-fails': () => 'the function subject fails, and so would a write that needs it. Correct the function.',
   'expiry-missing': (about) =>
     about === 'files'
-      ? 'only a new upload gives a file an expiry. Store these files again or erase them, or leave out --expire-existing.'
+      ? 'only a new upload gives a file an expiry. If these files should expire, store them again or erase them.'
       : 'the declared expiry is missing, so they stay until a put replaces them. If that is not intended, run `cipherlog apply --after --expire-existing`.',
   'field-absent': (what) => `none has ${what}. Unless that is new, check the spelling and the letter case.`,
   'other-machine': (machine) => `the cluster gives it the machine ${machine}. Check the schema and the cluster.`,

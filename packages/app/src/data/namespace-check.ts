@@ -66,9 +66,13 @@ export class NamespaceCheck {
     if (this.#absentColumns.size > 0)
       for (const form of forms) cellsOf(this.#declared.allColumns, form, (found) => this.#absentColumns.delete(found))
     this.judgeSubject(record, forms)
-    if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
-      this.findings.note('expiry-missing', '', record)
+    this.judgeExpiry(record, '')
     return this.#indexes.flatMap((index) => this.#judgeEntries(index, record, forms))
+  }
+
+  judgeExpiry(record: StoredRecord, about: '' | 'files'): void {
+    if (this.#declared.expiresIn !== undefined && record.expiresAt === undefined)
+      this.findings.note('expiry-missing', about, record)
   }
 
   /** A list is no snapshot, so the first record may have given its value up before the second took it. */

@@ -96,9 +96,12 @@ function planBackfills(deployment: Deployment): Task[] {
   })
 }
 
+const lackingExpiry = (data: Deployment['data'], of: '' | 'files') =>
+  data!.warnings.filter(({ kind, about }) => kind === 'expiry-missing' && about === of)
+
 function planExpiries({ log, schema, data, expireExisting, onProgress }: Deployment): Task[] {
-  const lacking = expireExisting ? data!.warnings.filter(({ kind }) => kind === 'expiry-missing') : []
-  return lacking.map(({ namespace: target, count }) => ({
+  if (!expireExisting) return []
+  return lackingExpiry(data, '').map(({ namespace: target, count }) => ({
     action: 'expire-existing',
     target,
     risk: 'destructive',
@@ -113,9 +116,10 @@ function planExpiries({ log, schema, data, expireExisting, onProgress }: Deploym
 }
 
 /** A stored file cannot be given an expiry, so this step writes nothing. It fails if a file has none. */
-function planFileChecks({ log, schema, expireExisting, onProgress }: Deployment): Task[] {
+function planFileChecks({ log, schema, data, expireExisting, onProgress }: Deployment): Task[] {
   return [...schema.namespaces].flatMap(([target, { machine, expiresIn }]): Task[] => {
-    if (!expireExisting || machine !== 'files' || expiresIn === undefined) return []
+    if (!expireExisting || expiresIn === undefined) return []
+    if (machine !== 'files' && !lackingExpiry(data, 'files').some(({ namespace }) => namespace === target)) return []
     if (log.view.current.registry.namespace(target) === undefined) return []
     const run: Task['run'] = async (_, { signal }) => {
       const { findLastingFiles } = await import('../data/check-data.ts')
