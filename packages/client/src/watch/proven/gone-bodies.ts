@@ -107,10 +107,20 @@ export class GoneBodies {
     })
   }
 
+  /** The latest log time whose records a retention can have dropped by now. */
+  droppableUntil(namespace: string): number {
+    this.#readRules()
+    return this.#rules.droppableUntil(namespace, Math.max(this.#now, this.#whole.view.logTime ?? 0))
+  }
+
   async #refresh(): Promise<void> {
     const { batchRecord } = await this.#whole.view.logs.root.view.refresh()
     this.#logTime = Math.max(this.#logTime, batchRecord.logTime)
     this.#refreshedAt = this.#whole.clock.monotonic()
+    this.#readRules()
+  }
+
+  #readRules(): void {
     // Earlier searches have not noted the writes of a namespace that had no retention then.
     if (this.#rules.update()) this.#searches.clear()
   }

@@ -3,14 +3,12 @@ import { parsePosition } from '@cipherlog/format'
 import { erased, type LogContext, type StoredEntry } from '../log-entry.ts'
 import { GoneBodies } from './gone-bodies.ts'
 import { provenReading } from './proven-reading.ts'
-import { RemovalRules } from './removal-rules.ts'
 
 export class Overtaking {
   /** The stream is owed every change after this log time. The earlier ones may have been dropped before it first started. */
   owedAfter: number
   readonly #whole: LogContext
   readonly #namespace: string
-  readonly #rules: RemovalRules
   readonly #erasures: GoneBodies
   #hasHappened = false
 
@@ -18,21 +16,14 @@ export class Overtaking {
   constructor(whole: LogContext, namespace: string, continues: boolean) {
     this.#whole = whole
     this.#namespace = namespace
-    this.#rules = new RemovalRules(whole.view.logs.root.view)
-    this.owedAfter = continues ? 0 : this.#droppableUntil()
     const { contexts } = provenReading(whole, [namespace])
     this.#erasures = new GoneBodies(whole, contexts, (each) => each === namespace, true)
+    this.owedAfter = continues ? 0 : this.#erasures.droppableUntil(namespace)
   }
 
   /** Whether a retention may have removed this entry, which has no body. A later write makes up for a put. */
   mayHaveDropped({ op, logTime }: StoredEntry): boolean {
-    return op !== 'put' && logTime > this.owedAfter && logTime <= this.#droppableUntil()
-  }
-
-  #droppableUntil(): number {
-    const { view, clock } = this.#whole
-    this.#rules.update()
-    return this.#rules.droppableUntil(this.#namespace, Math.max(clock.now(), view.logTime ?? 0))
+    return op !== 'put' && logTime > this.owedAfter && logTime <= this.#erasures.droppableUntil(this.#namespace)
   }
 
   /** Whether no erasure explains it. That takes a search and a pause, so after the first such entry all others count as dropped. */
