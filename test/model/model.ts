@@ -42,6 +42,7 @@ export interface Command extends Write {
   isErased: boolean
   /** Its subject or its partition was erased, so even a deletion must not show its name. */
   isNameErased?: true
+  isSubjectErased?: true
   /** The namespace's retention has passed, so replicas may drop the content at any time. */
   mayBeDropped: boolean
   /** No node has the content, and the operator has accepted that. */
@@ -250,8 +251,9 @@ export class Model {
   }
 
   apply(write: Write, position: string): void {
-    // A deletion shows the name, so it belongs to the subject of the value.
-    const subject = write.subject ?? (write.op === 'delete' ? this.get(write)?.subject : undefined)
+    // A deletion shows the name, so it belongs to the subject of the last value.
+    const last = write.op === 'delete' ? this.versions(write).at(-1) : undefined
+    const subject = write.subject ?? (last?.isSubjectErased ? undefined : last?.subject)
     this.stored.commands.push({ ...write, subject, position, hour: this.hour, isErased: false, mayBeDropped: false })
     this.#applyRetention()
   }
@@ -285,6 +287,7 @@ export class Model {
           : isInPartition(each, what)
     for (const command of this.stored.commands.filter(covers)) {
       command.isErased = true
+      if (typeof what === 'string') command.isSubjectErased = true
       if (typeof what === 'string' || !('name' in what)) command.isNameErased = true
     }
     for (const file of this.stored.files?.filter(covers) ?? []) file.isErased = true

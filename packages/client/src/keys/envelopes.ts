@@ -286,11 +286,20 @@ export class Envelopes {
     return fetcher
   }
 
-  /** The blinded subject that an envelope names. It needs no key. @throws CipherlogError `ERR_ERASED`. */
-  async subjectOf(id: Uint8Array, log: OpenLog, namespace: string): Promise<Uint8Array | undefined> {
+  /**
+   * The blinded subject that an envelope names. It needs no key.
+   * @param mayBeErased - no cache may answer.
+   * @throws CipherlogError `ERR_ERASED`.
+   */
+  async subjectOf(
+    id: Uint8Array,
+    log: OpenLog,
+    namespace: string,
+    mayBeErased: boolean,
+  ): Promise<Uint8Array | undefined> {
     const name = toHex(id)
     const known = this.known(id) ?? this.#subjects.get(name)
-    if (known !== undefined) return known.subject
+    if (known !== undefined && !mayBeErased) return known.subject
     const subject = await this.#fetcherOf(log).fetchFor(id, namespace, ({ envelope }) => envelope.subject?.slice())
     this.#subjects.set(name, { subject })
     return subject

@@ -7,7 +7,7 @@
 import { errorCode } from '@cipherlog/core'
 import { manifestsPartition, mayHaveFiles } from '@cipherlog/value/file-manifest'
 import type { NameScope } from '../keys/names.ts'
-import { wasWritten } from '../read/key-history.ts'
+import { lastWrite } from '../read/key-history.ts'
 import { readWithDeadline } from '../transport/read-retries.ts'
 import { eraseOperation } from '../values/subject.ts'
 import type { LogContext } from '../watch/log-entry.ts'
@@ -37,7 +37,7 @@ async function wasEverWritten(log: LogContext, { name, file, ...scope }: History
   const { namespace, partition = '' } = scope
   const manifests = { namespace, partition: manifestsPartition(partition) }
   const ofName = (where: NameScope, each: string) =>
-    readWithDeadline(log.replicas, {}, () => wasWritten(log.reader.context, where, each))
+    readWithDeadline(log.replicas, {}, async () => (await lastWrite(log.reader.context, where, each)) !== undefined)
   if (name !== undefined) return ofName(scope, name)
   if (file !== undefined) return ofName(manifests, file)
   const isKv = log.view.current.registry.namespace(namespace)?.machine === 'kv'

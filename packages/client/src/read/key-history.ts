@@ -112,10 +112,11 @@ export async function valueAt(
   return undefined
 }
 
-/** Whether a name ever had a put or a deletion. The head of a command outlasts its erasure and its retention. */
-export async function wasWritten(context: ReadContext, scope: NameScope, name: string): Promise<boolean> {
+/** The newest put or deletion of a name. The head of a command outlasts its erasure and its retention. */
+export async function lastWrite(context: ReadContext, scope: NameScope, name: string): Promise<ProvenPut | undefined> {
   const commands = commandsOf(context, scope, name, undefined, { max: 1, withErased: true, withLost: true })
-  return (await commands.next()).done !== true
+  const { done, value } = await commands.next()
+  return done === true ? undefined : value.put
 }
 
 type Wanted = Pick<KeySearch, 'max' | 'withErased' | 'withLost'>

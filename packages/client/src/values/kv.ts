@@ -14,7 +14,7 @@ import { eachWithDeadline, withDeadline, callOptionKinds, type Deadline, type Ca
 import {
   valueAt,
   versionsOf,
-  wasWritten,
+  lastWrite,
   historyOptionKinds,
   type HistoryOptions,
   type Version,
@@ -367,9 +367,9 @@ export class Kv<T = Value> {
   async isGone(name: string, options: CallOptions = {}): Promise<boolean> {
     checkOptions('isGone', options, callOptionKinds)
     const { context } = this.#reader
-    const hasHistory = await readWithDeadline(context.replicas, options, () => wasWritten(context, this, name))
+    const last = await readWithDeadline(context.replicas, options, () => lastWrite(context, this, name))
     // In this order, because the first value may have arrived just now.
-    return hasHistory && (await this.get(name, options)) === undefined
+    return last !== undefined && (await this.get(name, options)) === undefined
   }
 
   /** For the operator's calls. */
@@ -465,7 +465,7 @@ export class Kv<T = Value> {
 
   /**
    * Deletes a name. The deletion is a command like any other, and the name's history stays in the log. The deletion
-   * contains the name, so it gets the subject of the value unless `options` names one. That takes a read first, which a
+   * contains the name, so it gets the subject of the last value, even an expired or deleted one, unless `options` names one. That takes a read first, which a
    * client without the right to read skips. Options and errors are those of {@link Kv.put}.
    * @throws PolicyError `ERR_POLICY_NO_DELETE` in a namespace without deletion.
    */
@@ -609,7 +609,7 @@ export class Kv<T = Value> {
   #keepingSubject<O extends OrNone<ValueOptions>>(name: string, given: O, isRead = false): WithSubject<O> {
     if (givesSubject(given)) return given
     const declared = () => ({ subject: this.#safeguards.subjectOfName(this, checkedName(name)) })
-    if (isRead && (given.ifPosition !== undefined || given.reason === undefined)) return { ...given, ...declared() }
+    if (isRead && given.ifPosition !== undefined) return { ...given, ...declared() }
     const parts = { reader: this.#reader, writer: this.#writer }
     const findSubject = async (deadline: Deadline | undefined) => {
       const found = (await subjectOfValue(parts, this, name, deadline)) ?? subjectOfWrite(this.#writer, declared())

@@ -23,6 +23,7 @@ import { callOptionKinds, withDeadline, type Deadline, type CallOptions } from '
 import { keyMissing } from '../model/errors.ts'
 import { parseSubjectId } from '../model/subject-id.ts'
 import { isErasure, isProblemOfValue } from '../model/value-problems.ts'
+import { lastWrite } from '../read/key-history.ts'
 import { isGone } from '../read/proven-put.ts'
 import type { Reader } from '../read/reader.ts'
 import type { OpenLog } from '../trust/logs.ts'
@@ -112,8 +113,8 @@ export async function eraseSubject(
 }
 
 /**
- * The blinded subject of a name's value, for its deletion. Undefined if there is no value with a subject, or if this
- * client cannot look it up. Such a client may still delete.
+ * The blinded subject of a name's value, for its deletion. Without a value, it is that of the name's last put or deletion. Undefined if there
+ * is none, if it is erased, or if this client cannot look it up. Such a client may still delete.
  */
 export function subjectOfValue(
   { reader, writer }: { readonly reader: Reader; readonly writer: Writer },
@@ -123,7 +124,8 @@ export function subjectOfValue(
 ): Promise<Uint8Array | undefined> {
   return ifReadable(writer, scope, deadline, async () => {
     const newest = await reader.newestByQuorum(scope, name)
-    return newest === undefined || isGone(newest.put) ? undefined : reader.subjectOf(newest.put)
+    const last = newest === undefined || isGone(newest.put) ? await lastWrite(reader.context, scope, name) : newest.put
+    return last && reader.subjectOf(last)
   })
 }
 

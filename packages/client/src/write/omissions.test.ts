@@ -156,6 +156,8 @@ test('a deletion whose reason no erasure would reach is refused', async () => {
   const log = await connect()
   const [kv, why] = [log.kv('orders'), { by: 'staff-7', reason: 'Ada has left' }]
   for (const name of ['of ada', 'of nobody']) await kv.delete(name, why)
+  await kv.delete('of ada', why)
+  await first.eraseSubject('ada')
   for (const again of [
     () => kv.delete('of ada', why),
     () => log.transaction((tx) => tx.delete(kv, 'of ada'), why),
@@ -165,3 +167,33 @@ test('a deletion whose reason no erasure would reach is refused', async () => {
   await kv.delete('of ada', { ...why, subject: 'ada' })
   await kv.delete('of ada', { by: 'staff-7' })
 })
+
+test.each(['deleted', 'expired', 'erased'])(
+  'the deletion of a name whose value is %s is erased with its subject',
+  async (state) => {
+    const { first, connect, testLog } = await started()
+    const [log, scope] = [await connect(), { partition: 'acme' }]
+    const [kv, why] = [log.kv('orders', scope), { reason: 'Ada has left' }]
+    const deletions: Record<string, (name: string) => Promise<unknown>> = {
+      alone: (name) => kv.delete(name, why),
+      atomic: (name) => log.atomic([kv.toDelete(name, why)]),
+      blind: (name) => log.transaction((tx) => tx.delete(kv, name), why),
+      read: (name) => log.transaction(async (tx) => (await tx.get(kv, name)) ?? tx.delete(kv, name)),
+    }
+    const expiry = state === 'expired' ? { expiresIn: '1s' } : {}
+    for (const name in deletions) await first.kv('orders', scope).put(name, 1, { subject: 'ada', ...expiry })
+    const subjectsOf = (name: string) => Array.fromAsync(kv.history(name), ({ subjectId }) => subjectId)
+    const [ofAda] = await subjectsOf('alone')
+    expect(ofAda).toBeDefined()
+    testLog.clock.time += 2_000
+    await first.kv('orders', scope).put('other', 1)
+    for (const [name, remove] of Object.entries(deletions)) {
+      if (state !== 'expired') await first.kv('orders', scope)[state === 'erased' ? 'erase' : 'delete'](name)
+      expect(await kv.get(name)).toBeUndefined()
+      await remove(name)
+      expect((await subjectsOf(name))[0], name).toBe(ofAda)
+    }
+    await first.eraseSubject('ada')
+    for (const name in deletions) expect(await subjectsOf(name), name).toEqual([])
+  },
+)
