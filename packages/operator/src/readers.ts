@@ -42,7 +42,7 @@ import { checkRequest } from './check-request.ts'
 import { openRequest, sealInvitation } from './invitation.ts'
 import type { AppliedEvent, Operator } from './operator.ts'
 import { isKit, namespacesOf } from './kit/coverage.ts'
-import { localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
+import { isAmong, localReaders, readersMax, signingKeyOf } from './reader-keys.ts'
 
 export interface InviteOptions {
   readonly grants: readonly Grant[]
@@ -56,8 +56,10 @@ export interface InviteOptions {
   readonly replaces?: Uint8Array | undefined
 }
 
-/** With `only`, the client gets no keysets but these. */
-type Inviting = InviteOptions & { readonly only?: readonly Uint8Array[] }
+/** With `only`, the client gets no keysets but these, and none of their withheld versions. */
+type Inviting = InviteOptions & {
+  readonly only?: readonly { readonly keyset: Uint8Array; readonly withheld: readonly number[] }[]
+}
 
 /** The result of {@link Operator.invite}. */
 export interface Invited {
@@ -261,7 +263,7 @@ function invitationWarnings(
 }
 
 async function inviteOnce(
-  operator: Pick<Operator, 'submit'>,
+  operator: Pick<Operator, 'submit' | 'rotateKey'>,
   events: EventSender,
   line: string,
   { grants: named, label, reads = true, force, only, replaces }: Inviting,
@@ -287,7 +289,7 @@ async function inviteOnce(
   let granted = isHere ? joinGrants(known.grants, grants) : [...grants]
   requireOperations(events.registry, named, known?.grants)
   const readable = reads ? readableKeysets(registry, granted, logTimeOf(log)) : []
-  const wanted = readable.filter(({ id }) => only?.some((keyset) => equalBytes(keyset, id)) ?? true)
+  const wanted = readable.filter(({ id }) => only?.some(({ keyset }) => equalBytes(keyset, id)) ?? true)
   const held = keysetsOf(registry, reader)
   const opened = wanted.filter((entry) => !held.includes(entry)).flatMap(({ id }) => namespacesOf(registry, id))
   requireConsent(
@@ -327,13 +329,18 @@ async function inviteOnce(
   for (const { id, suite } of wanted) {
     const mayJoin = () => mayStillRead(events.registry, client, id, logTimeOf(log))
     const hasSecrets = (await secretsOf(keyring, view.current.registry, id)).length > 0
-    const why = hasSecrets ? await addReader(operator, log, id, reader, mayJoin) : 'notReader'
+    const { withheld = [] } = only?.find(({ keyset }) => equalBytes(keyset, id)) ?? {}
+    // On the log, a reader that joins an existing version counts as holding all older ones.
+    const rotate = withheld.length === 0 ? undefined : () => rotateWith(operator, keyring, id, reader, mayJoin)
+    const why = hasSecrets ? await addReader(operator, log, id, reader, mayJoin, rotate) : 'notReader'
     // A rotation may have come before the new reader. The secret of one that has removed it must not follow.
     const now = events.registry
     if (!mayJoin()) continue
     if (why !== undefined) lacking.push({ keyset: id, why })
-    else if (keysetsOf(now, reader).includes(now.keyset(id)!))
-      keysets.push({ keyset: id, suite, secrets: await secretsOf(keyring, view.current.registry, id) })
+    else if (keysetsOf(now, reader).includes(now.keyset(id)!)) {
+      const secrets = await secretsOf(keyring, view.current.registry, id)
+      keysets.push({ keyset: id, suite, secrets: secrets.filter(([keyEpoch]) => !withheld.includes(keyEpoch)) })
+    }
   }
   // The name keys of a later view could have been made without the client.
   activeClient(events.registry, client)
@@ -379,6 +386,7 @@ async function secretsOf(keyring: Keyring, registry: Registry, keyset: Uint8Arra
 /**
  * Makes somebody a reader of a keyset, so that later versions reach it too.
  * @param mayJoin - is asked whenever the event is built. If it says no, nothing is sent.
+ * @param instead - adds the reader in another way, once that has proved possible.
  * @returns why it is not possible, if it is not.
  */
 export async function addReader(
@@ -387,6 +395,7 @@ export async function addReader(
   keyset: Uint8Array,
   reader: KeysetMember,
   mayJoin: () => boolean,
+  instead?: () => Promise<undefined>,
 ): Promise<LackingKeyset['why'] | undefined> {
   const { registry } = view.current
   const entry = registry.keyset(keyset)!
@@ -395,6 +404,7 @@ export async function addReader(
   const endorser = localReaders([keyring], cluster, entry.members).find(({ member }) => present.has(member))
   if (endorser === undefined) return 'notReader'
   if (present.size >= readersMax[entry.suite]) return 'full'
+  if (instead !== undefined) return instead()
   const { keyEpoch } = entry.current
   const claim = { cluster, keyset, keyEpoch, version: { members: [reader] } }
   const signingKey = signingKeyOf(endorser, cluster, entry.members)
@@ -410,4 +420,19 @@ export async function addReader(
     if (error !== withdrawn) throw error
   }
   return undefined
+}
+
+/** Makes somebody a reader from the next version on. In a grace period, a writer could use a key that the reader lacks, so there is none. */
+export async function rotateWith(
+  operator: Pick<Operator, 'rotateKey'>,
+  keyring: Keyring,
+  keyset: Uint8Array,
+  reader: KeysetMember,
+  mayJoin: () => boolean,
+): Promise<undefined> {
+  const members = (staying: readonly KeysetMember[]) => [
+    ...staying.filter((each) => !isAmong([reader], each)),
+    ...(mayJoin() ? [reader] : []),
+  ]
+  if (mayJoin()) await operator.rotateKey({ keyset, readers: [keyring], members, graceMs: 0 })
 }

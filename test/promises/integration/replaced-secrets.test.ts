@@ -121,6 +121,36 @@ test('a theft during a replacement revokes both secrets, and the third has the k
   for (const key of 'tu') await expect(put('till-4', key)).rejects.toMatchObject(repeated)
 })
 
+test('no successor opens the older values that were closed to its predecessor, or loses any other', async () => {
+  await cipherlog('namespaces create wages --machine kv')
+  const names: string[] = []
+  const write = async (name: string) => names.push(name) && cipherlog(`put wages ${name} 1`)
+  async function closedTo(file: string) {
+    const wages = (await connect(file)).kv('wages')
+    const codes = await Promise.all(names.map((name) => wages.get(name).then((read) => read!.value, errorCode)))
+    return names.filter((_, i) => codes[i] === 'ERR_KEY_MISSING')
+  }
+  await write('before')
+  writeFileSync(at('late-1'), await cipherlog('clients add late --read --grant orders --secret'))
+  await cipherlog('clients grant late --add --grant wages:read --read')
+  await write('granted')
+
+  const routine = await attempt('clients replace late --out ~late-2')
+  expect(routine).toMatchObject({ code: 0, err: expect.stringContaining('keys rewrap wages') as string })
+  await write('both')
+  expect([await closedTo('late-1'), await closedTo('late-2')]).toEqual([['before'], ['before']])
+  await cipherlog('clients replace late --finish')
+  await cipherlog('clients replace late --stolen')
+  await write('between')
+  await cipherlog('clients replace late --stolen --out ~late-3')
+  await write('third')
+  await cipherlog('clients replace late --out ~late-4')
+  expect(await closedTo('late-4')).toEqual(['before'])
+  await cipherlog('keys rewrap wages')
+  expect(await closedTo('late-4')).toEqual([])
+  await cipherlog('clients replace late --finish')
+})
+
 test("the answer to a theft names the thief's erasures, and an undo does not guess whom the label means", async () => {
   await cipherlog('clients add kiosk --grant orders:put,erase,transact,read --read --secret').then((secret) =>
     writeFileSync(at('kiosk-1'), secret),

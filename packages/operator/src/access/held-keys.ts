@@ -7,7 +7,7 @@ import type { Cipherlog } from '@cipherlog/client'
 import { logTimeOf, type EventSender } from '@cipherlog/client/internal'
 import { CipherlogError, equalBytes, errorCode, RefusedError, toHex, type Warning } from '@cipherlog/core'
 import { readPolicies, type KeysetMember } from '@cipherlog/format'
-import type { ClientEntry, KeysetEntry, Registry } from '@cipherlog/registry'
+import { readersOf, type ClientEntry, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { accessOf, nameOfClient } from '@cipherlog/registry/access'
 import { describeKeyset, isKit, namespacesOf } from '../kit/coverage.ts'
 import { earlierRotationWarnings } from '../kit/only-copies.ts'
@@ -44,6 +44,27 @@ export function openedBy(log: Cipherlog, client: Uint8Array, registry = log.view
     .keysets()
     .filter(({ id }) => opened.some((keyset) => equalBytes(keyset, id)))
     .map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
+}
+
+/**
+ * The versions whose secret neither a client nor another of its line has got. An invitation has all versions up to the one that it
+ * joins, and a successor also gets those that began after the revocation of its predecessor.
+ */
+export function lackingEpochs(registry: Registry, client: Uint8Array, { suite, versions }: KeysetEntry): number[] {
+  const line = registry.lineOf(client)
+  const readers = line.flatMap(({ reader }) => reader ?? [])
+  const all = [...versions.values()].filter(({ activatedBy }) => activatedBy !== undefined)
+  const invited = all.findLast(({ joined, members }) => joined?.members.some((at) => isAmong(readers, members[at]!)))
+  const isBetweenClients = (number: number): boolean =>
+    line.every(({ eventNumber, revoked }) => number < eventNumber || number > (revoked?.number ?? Infinity))
+  let isHeld = false
+  return all.flatMap(({ keyEpoch, version, members, activatedBy }) => {
+    isHeld =
+      keyEpoch <= (invited?.keyEpoch ?? 0) ||
+      readersOf(suite, version).some((at) => isAmong(readers, members[at]!)) ||
+      (isHeld && isBetweenClients(activatedBy!))
+    return isHeld ? [] : [keyEpoch]
+  })
 }
 
 /** The writers that cannot open the definitions of a namespace's indexes, or the records that they replace. It need not exist yet. */

@@ -12,7 +12,6 @@ import {
   allowsKey,
   decodeKeyEvent,
   findGrant,
-  readersOf,
   resolveGrants,
   shownName,
   shownNames,
@@ -23,8 +22,8 @@ import { nameOfClient } from '@cipherlog/registry/access'
 import { namespacesOf } from '../kit/coverage.ts'
 import type { Operator } from '../operator.ts'
 import { localReaders, readersMax } from '../reader-keys.ts'
-import { joinGrants, mayStillRead } from '../readers.ts'
-import { openedBy, type NamedKeyset } from './held-keys.ts'
+import { joinGrants, mayStillRead, rotateWith } from '../readers.ts'
+import { lackingEpochs, openedBy, type NamedKeyset } from './held-keys.ts'
 
 interface Wish {
   readonly client: Uint8Array
@@ -170,14 +169,8 @@ export class KeyChange {
     // Another call may take the grant away, or revoke the client, between any two events of this one.
     const mayHave = ({ id }: KeysetEntry) => mayStillRead(events.registry, this.#wish.client, id, logTimeOf(this.#log))
     const wanted = this.#wish.read ? this.#wanted : []
-    for (const entry of wanted.filter((each) => !this.#isReaderOf(each))) {
-      const members = (staying: readonly KeysetMember[]) => [
-        ...staying.filter((each) => !this.#isIt(each)),
-        ...(mayHave(entry) ? [this.#reader!] : []),
-      ]
-      if (mayHave(entry))
-        await operator.rotateKey({ keyset: entry.id, readers: [this.#log.keyring], members, graceMs: 0 })
-    }
+    for (const entry of wanted.filter((each) => !this.#isReaderOf(each)))
+      await rotateWith(operator, this.#log.keyring, entry.id, this.#reader!, () => mayHave(entry))
     const given: GivenKeyset[] = []
     for (const entry of wanted.filter(mayHave))
       given.push({ ...this.#named(entry.id), ...(await this.#olderData(entry, (warning) => events.warn(warning))) })
@@ -199,7 +192,7 @@ export class KeyChange {
     const others = [...entry.readers.values()].filter((reader) => !this.#isIt(reader))
     if (suite === suites.bfv2048 || (suite === suites.bfv4096 && others.length < 2)) {
       return advise(
-        `${cannot} Only an invitation can give it their keys: pass a new request of its \`cipherlog join\` to \`cipherlog clients add --read\`. Replace a client that runs from a secret.`,
+        `${cannot} Only an invitation can give it their keys: pass a new request of its \`cipherlog join\` to \`cipherlog clients add --read\`. If it runs from a secret, add a new client instead.`,
       )
     }
     const older = `cipherlog keys ${isOfValues ? 'rewrap' : 'rekey'} ${shownName(namespaces[0]!, this.#registry)}`
@@ -212,7 +205,7 @@ export class KeyChange {
 
   async #lacksData(entry: KeysetEntry): Promise<boolean> {
     const log = this.#log
-    const lacking = this.#lackingEpochs(entry)
+    const lacking = lackingEpochs(this.#registry, this.#wish.client, entry)
     // A keyset that exists only in a draft has no data.
     if (lacking.length === 0 || log.view.current.registry.keyset(entry.id) === undefined) return false
     try {
@@ -224,16 +217,6 @@ export class KeyChange {
       if (error instanceof PolicyError) return true
       throw error
     }
-  }
-
-  /** The versions whose secret the client did not get. An invitation has all versions up to the one that it joins. */
-  #lackingEpochs({ suite, versions }: KeysetEntry): number[] {
-    const all = [...versions.values()]
-    const invited = all.findLast(({ joined, members }) => joined?.members.some((index) => this.#isIt(members[index]!)))
-    return all
-      .filter(({ keyEpoch, activatedBy }) => activatedBy !== undefined && keyEpoch > (invited?.keyEpoch ?? 0))
-      .filter(({ version, members }) => !readersOf(suite, version).some((index) => this.#isIt(members[index]!)))
-      .map(({ keyEpoch }) => keyEpoch)
   }
 
   #requireGivable(): void {
@@ -295,4 +278,4 @@ function grantsEverGiven(registry: Registry, client: Uint8Array): Grant[] {
 }
 
 const becomingReader =
-  'To make it a reader, have it run `cipherlog join` in its folder, and pass that request to `cipherlog clients add --read`. Replace a client that runs from a secret'
+  'To make it a reader, have it run `cipherlog join` in its folder, and pass that request to `cipherlog clients add --read`. If it runs from a secret, add a new client instead'

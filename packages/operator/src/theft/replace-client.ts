@@ -10,7 +10,8 @@ import { logTimeOf, requireRules, type EventSender } from '@cipherlog/client/int
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
 import { readersOf, successorsSince, type ClientEntry, type Registry } from '@cipherlog/registry'
 import { isMarkedAsKit, nameOfClient, operatorKeysInKit } from '@cipherlog/registry/access'
-import { findClient } from '../access/held-keys.ts'
+import { findClient, lackingEpochs } from '../access/held-keys.ts'
+import { KeyChange } from '../access/key-change.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import type { Operator } from '../operator.ts'
@@ -163,7 +164,11 @@ async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyr
     )
   }
   await keyring.save()
-  const only = keysetsHeld(events.registry, client)
+  const only = keysetsHeld(events.registry, client).map((keyset) => {
+    const entry = events.registry.keyset(keyset)!
+    const isEarlier = (keyEpoch: number) => entry.versions.get(keyEpoch)!.activatedBy! < (revoked?.number ?? Infinity)
+    return { keyset, withheld: lackingEpochs(events.registry, id, entry).filter(isEarlier) }
+  })
   const options = {
     grants,
     reads: reader !== undefined,
@@ -178,6 +183,11 @@ async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyr
   await keyring.save()
   if (lacking.length > 0)
     job.left.push('The successor lacks a key that this keyring cannot give. Repeat this with the keyring of a reader.')
+  if (only.some(({ withheld }) => withheld.length > 0)) {
+    const closed = await new KeyChange(events.log, { client: own, named: grants, add: false, read: false }).closedData()
+    for (const { keyset, namespaces: _, ...warning } of closed)
+      if (only.some((each) => equalBytes(each.keyset, keyset))) events.warn(warning)
+  }
   return own
 }
 
