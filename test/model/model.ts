@@ -251,7 +251,7 @@ export class Model {
   }
 
   apply(write: Write, position: string): void {
-    // A deletion shows the name, so it belongs to the subject of the last value.
+    // A deletion shows the name, so it belongs to the subject of the name's last command.
     const last = write.op === 'delete' ? this.versions(write).at(-1) : undefined
     const subject = write.subject ?? (last?.isSubjectErased ? undefined : last?.subject)
     this.stored.commands.push({ ...write, subject, position, hour: this.hour, isErased: false, mayBeDropped: false })

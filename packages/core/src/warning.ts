@@ -16,7 +16,7 @@ export type WarningCode =
   | 'schema-step-left'
   /**
    * A reader cannot open older values until an operator runs the rewrap, rekey or invitation that the message names. `open` finds that
-   * in a sample. When a call adds the reader, the severity is `info`.
+   * in a sample. When a call gives the grant, the severity is `info`.
    */
   | 'older-data-closed'
   /** A node did not take the file of a declared circuit, and will fetch it from another node. */

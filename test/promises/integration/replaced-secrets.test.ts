@@ -149,6 +149,14 @@ test('no successor opens the older values that were closed to its predecessor, o
   await cipherlog('keys rewrap wages')
   expect(await closedTo('late-4')).toEqual([])
   await cipherlog('clients replace late --finish')
+
+  await cipherlog('clients grant late --grant orders')
+  await cipherlog('clients replace late --out ~late-5')
+  await cipherlog('clients replace late --finish')
+  expect((await attempt('clients grant late --add --grant wages:read --read')).err).toContain('keys rewrap wages')
+  await cipherlog('clients replace late --out ~late-6')
+  expect(await closedTo('late-6')).toEqual(names)
+  await cipherlog('clients replace late --finish')
 })
 
 test("the answer to a theft names the thief's erasures, and an undo does not guess whom the label means", async () => {

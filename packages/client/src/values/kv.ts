@@ -465,7 +465,7 @@ export class Kv<T = Value> {
 
   /**
    * Deletes a name. The deletion is a command like any other, and the name's history stays in the log. The deletion
-   * contains the name, so it gets the subject of the last value, even an expired or deleted one, unless `options` names one. That takes a read first, which a
+   * contains the name, so it gets the subject of the name's last put or deletion unless `options` names one. That takes a read first, which a
    * client without the right to read skips. Options and errors are those of {@link Kv.put}.
    * @throws PolicyError `ERR_POLICY_NO_DELETE` in a namespace without deletion.
    */

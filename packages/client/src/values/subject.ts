@@ -124,7 +124,8 @@ export function subjectOfValue(
 ): Promise<Uint8Array | undefined> {
   return ifReadable(writer, scope, deadline, async () => {
     const newest = await reader.newestByQuorum(scope, name)
-    const last = newest === undefined || isGone(newest.put) ? await lastWrite(reader.context, scope, name) : newest.put
+    // The state forgets a name without a value. That its history omits nothing is only the claim of one replica.
+    const last = newest?.put.head.envelope === undefined ? await lastWrite(reader.context, scope, name) : newest.put
     return last && reader.subjectOf(last)
   })
 }

@@ -46,26 +46,41 @@ export function openedBy(log: Cipherlog, client: Uint8Array, registry = log.view
     .map(({ id }) => ({ keyset: id, namespaces: namespacesOf(registry, id) }))
 }
 
-/**
- * The versions whose secret neither a client nor another of its line has got. An invitation has all versions up to the one that it
- * joins, and a successor also gets those that began after the revocation of its predecessor.
- */
-export function lackingEpochs(registry: Registry, client: Uint8Array, { suite, versions }: KeysetEntry): number[] {
-  const line = registry.lineOf(client)
-  const readers = line.flatMap(({ reader }) => reader ?? [])
-  const all = [...versions.values()].filter(({ activatedBy }) => activatedBy !== undefined)
-  const invited = all.findLast(({ joined, members }) => joined?.members.some((at) => isAmong(readers, members[at]!)))
-  const isBetweenClients = (number: number): boolean =>
-    line.every(({ eventNumber, revoked }) => number < eventNumber || number > (revoked?.number ?? Infinity))
-  let isHeld = false
-  return all.flatMap(({ keyEpoch, version, members, activatedBy }) => {
-    isHeld =
-      keyEpoch <= (invited?.keyEpoch ?? 0) ||
-      readersOf(suite, version).some((at) => isAmong(readers, members[at]!)) ||
-      (isHeld && isBetweenClients(activatedBy!))
-    return isHeld ? [] : [keyEpoch]
-  })
+/** Whether a client had the version that was the newest at its revocation, or at an earlier event. */
+export function heldKeyset({ suite, versions }: KeysetEntry, { reader, revoked }: ClientEntry, at = Infinity): boolean {
+  const end = Math.min(at, revoked?.number ?? Infinity)
+  const held = [...versions.values()].findLast(({ activatedBy = Infinity }) => activatedBy < end)
+  if (held === undefined || reader === undefined) return false
+  const holders = [...readersOf(suite, held.version), ...(held.joined?.members ?? [])]
+  return isAmong(
+    holders.map((index) => held.members[index]!),
+    reader,
+  )
 }
+
+/**
+ * The versions whose secret a client did not get, as far as the log shows: a second invitation of a reader leaves no event. An invitation
+ * has all versions up to the one that it joins. That of a successor has those of its predecessor, and those since the revocation.
+ */
+export function lackingEpochs(registry: Registry, id: Uint8Array, keyset: KeysetEntry): number[] {
+  const { reader, replaces, eventNumber = 0 } = registry.client(id) ?? {}
+  const isIt = (member: KeysetMember | undefined) => reader !== undefined && isAmong([member!], reader)
+  const all = [...keyset.versions.values()]
+  const invited = all.findLast(({ joined, members }) => joined?.members.some((index) => isIt(members[index])))
+  const former = replaces && registry.client(replaces)
+  const withheld = former && heldKeyset(keyset, former, eventNumber) && withheldEpochs(registry, former, keyset)
+  return all
+    .filter(({ keyEpoch, activatedBy }) => activatedBy !== undefined && keyEpoch > (invited?.keyEpoch ?? 0))
+    .filter(({ version, members }) => !readersOf(keyset.suite, version).some((index) => isIt(members[index])))
+    .filter(({ keyEpoch, activatedBy }) => !withheld || activatedBy! > eventNumber || withheld.includes(keyEpoch))
+    .map(({ keyEpoch }) => keyEpoch)
+}
+
+/** The versions that the successor of a client must not get. */
+export const withheldEpochs = (registry: Registry, { id, revoked }: ClientEntry, keyset: KeysetEntry): number[] =>
+  lackingEpochs(registry, id, keyset).filter(
+    (keyEpoch) => keyset.versions.get(keyEpoch)!.activatedBy! < (revoked?.number ?? Infinity),
+  )
 
 /** The writers that cannot open the definitions of a namespace's indexes, or the records that they replace. It need not exist yet. */
 export function lockedOutByIndex({ view, identity }: Cipherlog, name: string): ClientEntry[] {

@@ -8,14 +8,13 @@
 import type { CallOptions, Keyring } from '@cipherlog/client'
 import { logTimeOf, requireRules, type EventSender } from '@cipherlog/client/internal'
 import { CipherlogError, equalBytes, toHex } from '@cipherlog/core'
-import { readersOf, successorsSince, type ClientEntry, type Registry } from '@cipherlog/registry'
+import { successorsSince, type ClientEntry, type KeysetEntry, type Registry } from '@cipherlog/registry'
 import { isMarkedAsKit, nameOfClient, operatorKeysInKit } from '@cipherlog/registry/access'
-import { findClient, lackingEpochs } from '../access/held-keys.ts'
+import { findClient, heldKeyset, withheldEpochs } from '../access/held-keys.ts'
 import { KeyChange } from '../access/key-change.ts'
 import type { IndexWorkOptions } from '../indexes.ts'
 import { acceptInvitation, requestToJoin } from '../invitation.ts'
 import type { Operator } from '../operator.ts'
-import { isAmong } from '../reader-keys.ts'
 import { invite, joinGrants, mayStillRead } from '../readers.ts'
 import { predecessor, Replacement, type Renewed } from './replacement.ts'
 
@@ -78,7 +77,10 @@ async function beginReplacement(
   onSuccessor: ReplaceClientOptions['onSuccessor'],
 ): Promise<ReplacedClient> {
   const successor = await addSuccessor(job, client, keyring)
-  if (!job.hasDrafted) await onSuccessor?.()
+  if (!job.hasDrafted) {
+    await onSuccessor?.()
+    await warnOfClosedData(job, client, successor)
+  }
   return { successor, ...job.finish(client) }
 }
 
@@ -94,7 +96,9 @@ async function finishReplacement(job: Replacement, named: ClientEntry, reason = 
   const held = keysetsHeld(events.registry, successor)
   for (const other of others.filter(({ revoked }) => revoked === undefined)) {
     refuseOwn(events, other.id)
-    const hasKeys = keysetsHeld(events.registry, other).every((id) => held.includes(id) || !mayRead(job, other, id))
+    const hasKeys = keysetsHeld(events.registry, other).every(
+      (each) => held.includes(each) || !mayRead(job, other, each.id),
+    )
     if (hasKeys && joinGrants(successor.grants, other.grants).length === successor.grants.length) continue
     const message = `The successor ${toHex(successor.id)} lacks a grant or a key of ${toHex(other.id)}, so nothing was revoked. Give both the same rights with \`cipherlog apply\` or \`cipherlog clients grant\`, or revoke one by its id.`
     throw new CipherlogError('ERR_REPLACEMENT_UNFINISHED', message, { details: { client: other.id, left: [message] } })
@@ -133,6 +137,7 @@ async function answerTheft(
     })
   }
   await job.rebuildIndexes()
+  if (successor !== undefined && !job.hasDrafted) await warnOfClosedData(job, stolen, successor)
   return { successor, ...job.finish(stolen) }
 }
 
@@ -164,11 +169,10 @@ async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyr
     )
   }
   await keyring.save()
-  const only = keysetsHeld(events.registry, client).map((keyset) => {
-    const entry = events.registry.keyset(keyset)!
-    const isEarlier = (keyEpoch: number) => entry.versions.get(keyEpoch)!.activatedBy! < (revoked?.number ?? Infinity)
-    return { keyset, withheld: lackingEpochs(events.registry, id, entry).filter(isEarlier) }
-  })
+  const only = keysetsHeld(events.registry, client).map((each) => ({
+    keyset: each.id,
+    withheld: withheldEpochs(events.registry, client, each),
+  }))
   const options = {
     grants,
     reads: reader !== undefined,
@@ -183,27 +187,19 @@ async function addSuccessor(job: Replacement, client: ClientEntry, keyring: Keyr
   await keyring.save()
   if (lacking.length > 0)
     job.left.push('The successor lacks a key that this keyring cannot give. Repeat this with the keyring of a reader.')
-  if (only.some(({ withheld }) => withheld.length > 0)) {
-    const closed = await new KeyChange(events.log, { client: own, named: grants, add: false, read: false }).closedData()
-    for (const { keyset, namespaces: _, ...warning } of closed)
-      if (only.some((each) => equalBytes(each.keyset, keyset))) events.warn(warning)
-  }
   return own
 }
 
 /** The keysets that a client has, or had at its revocation. A grant to read may have come without the key, on purpose. */
-function keysetsHeld(registry: Registry, { reader, revoked }: ClientEntry): Uint8Array[] {
-  return registry.keysets().flatMap(({ id, suite, versions }) => {
-    const held = [...versions.values()].findLast(
-      ({ activatedBy = Infinity }) => activatedBy < (revoked?.number ?? Infinity),
-    )
-    if (held === undefined || reader === undefined) return []
-    const holders = [...readersOf(suite, held.version), ...(held.joined?.members ?? [])]
-    return isAmong(
-      holders.map((index) => held.members[index]!),
-      reader,
-    )
-      ? [id]
-      : []
-  })
+const keysetsHeld = (registry: Registry, client: ClientEntry): KeysetEntry[] =>
+  registry.keysets().filter((keyset) => heldKeyset(keyset, client))
+
+/** The predecessor may have had these keys from a second invitation. The search can take long, so it comes last. */
+async function warnOfClosedData({ events }: Replacement, client: ClientEntry, successor: Uint8Array): Promise<void> {
+  const { log, registry } = events
+  const partial = keysetsHeld(registry, client).filter((each) => withheldEpochs(registry, client, each).length > 0)
+  if (partial.length === 0) return
+  const change = new KeyChange(log, { client: successor, named: client.grants, add: false, read: false })
+  for (const { keyset, code, message } of await change.closedData())
+    if (partial.some(({ id }) => equalBytes(id, keyset))) events.warn({ code, severity: 'warning', message })
 }
