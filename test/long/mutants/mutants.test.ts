@@ -21,7 +21,12 @@ const scripts = {
 }
 
 /** Runs a simulator until a seed fails, in a process of its own, with `mutant` switched on if there is one. */
-async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mutant): Promise<RunReport> {
+async function simulate(
+  caughtBy: Mutant['caughtBy'],
+  first: number,
+  seeds: number,
+  mutant?: Mutant,
+): Promise<RunReport> {
   const [script, ...options] = scripts[caughtBy]
   const hook = mutant === undefined ? [] : ['--import', mutate]
   const args = [
@@ -29,7 +34,7 @@ async function simulate(caughtBy: Mutant['caughtBy'], seeds: number, mutant?: Mu
     join(simulators, script!),
     ...options,
     '--first',
-    String(mutant?.firstSeed ?? 1),
+    String(first),
     '--seeds',
     String(seeds),
     '--until-failure',
@@ -59,15 +64,23 @@ describe('known bugs', { timeout: 400_000 }, () => {
   })
 
   it('without any of them, every seed used here passes', async () => {
-    const { failures } = await simulate('core', Math.max(...core.map(({ seeds }) => seeds)))
+    const { failures } = await simulate('core', 1, Math.max(...core.map(({ seeds }) => seeds)))
     expect(failures).toEqual([])
     // The seeds of the whole-system mutants are among the first that test/promises/packages/simulation.test.ts runs.
     expect(Math.max(...system.map(({ seeds }) => seeds))).toBeLessThanOrEqual(200)
   })
 
   it.concurrent.each(mutants)('$caughtBy: $name is noticed within $seeds seeds', async (mutant) => {
-    const { failures } = await simulate(mutant.caughtBy, mutant.seeds, mutant)
-    expect(failures[0]?.message).toMatch(mutant.says)
+    const { caughtBy, firstSeed = 1, seeds, says } = mutant
+    const messages: string[] = []
+    // A bug can break several promises, and which breaks first changes with the code.
+    for (let next = firstSeed; next < firstSeed + seeds && !messages.some((each) => says.test(each));) {
+      const [failure] = (await simulate(caughtBy, next, firstSeed + seeds - next, mutant)).failures
+      if (failure === undefined) break
+      messages.push(failure.message)
+      next = failure.seed + 1
+    }
+    expect(messages).toContainEqual(expect.stringMatching(says))
   })
 })
 
