@@ -70,7 +70,8 @@ export class Poison {
         return
       } catch (error) {
         const code = errorCode(error) ?? ''
-        if (code.startsWith('ERR_QUARANTINE_')) counts.add(`operator saw ${code}`)
+        // After an earlier attempt has succeeded, the group can end during this one.
+        if (code.startsWith('ERR_QUARANTINE_') || code === 'ERR_GROUP_ENDED') counts.add(`operator saw ${code}`)
         else client.expected(error)
       }
     }
