@@ -88,7 +88,8 @@ function checkModifier(draft: Draft, modifier: Operand): void {
     modifier.node.kind === 'call' && modifier.node.name === 'concat' ? modifier.parts?.at(-1)?.node : undefined
   // The unit of a computed modifier, as in `n || ' weeks'`.
   const unit = end?.kind === 'literal' && /^ [a-z]+$/i.test(String(end.value)) ? end.value : ' days'
-  if (!(askGiven(draft, modifier, isModifier) ?? isModifier(`1${unit}`)))
+  // A modifier such as `printf('+%d day', ?)` is known only once the query runs.
+  if (!(askGiven(draft, modifier, isModifier) ?? (!isOfConstants(modifier) && isModifier(`1${unit}`))))
     draft.refuse(modifier, unreadableModifier, (value) => !isModifier(value))
 }
 

@@ -103,6 +103,7 @@ test.each<[string, SqlParameter[]]>([
   ["value->>'at' < ?", [start + dayMs]],
   ["value->>'at' < unixepoch('2034-01-01') * 1000", []],
   ["time > date('now', '-1 week')", []],
+  ["time > date('now', printf('+%d day', ?))", [-1]],
   ["time > date('now', ?)", ['-7 days ago']],
   ["time > date('now', '-' || seats || ' weeks')", []],
   ["time > date('yesterday')", []],
