@@ -150,13 +150,17 @@ test('no successor opens the older values that were closed to its predecessor, o
   expect(await closedTo('late-4')).toEqual([])
   await cipherlog('clients replace late --finish')
 
-  await cipherlog('clients grant late --grant orders')
-  await cipherlog('clients replace late --out ~late-5')
-  await cipherlog('clients replace late --finish')
-  expect((await attempt('clients grant late --add --grant wages:read --read')).err).toContain('keys rewrap wages')
-  await cipherlog('clients replace late --out ~late-6')
-  expect(await closedTo('late-6')).toEqual(names)
-  await cipherlog('clients replace late --finish')
+  // Without the grant, a successor gets no key, even if its predecessor has kept one.
+  for (const [n, keeps] of [' --keep-keys', ''].entries()) {
+    await cipherlog(`clients grant late --grant orders${keeps}`)
+    await cipherlog(`clients replace late --out ~without-${n}`)
+    await cipherlog('clients replace late --finish')
+    expect((await attempt('clients grant late --add --grant wages:read --read')).err).toContain('keys rewrap wages')
+    await cipherlog(`clients replace late --out ~granted-${n}`)
+    expect(await closedTo(`granted-${n}`)).toEqual(names)
+    await cipherlog('clients replace late --finish')
+    await cipherlog('keys rewrap wages')
+  }
 })
 
 test("the answer to a theft names the thief's erasures, and an undo does not guess whom the label means", async () => {

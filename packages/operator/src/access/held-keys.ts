@@ -7,7 +7,14 @@ import type { Cipherlog } from '@cipherlog/client'
 import { logTimeOf, type EventSender } from '@cipherlog/client/internal'
 import { CipherlogError, equalBytes, errorCode, RefusedError, toHex, type Warning } from '@cipherlog/core'
 import { readPolicies, type KeysetMember } from '@cipherlog/format'
-import { readersOf, type ClientEntry, type KeysetEntry, type Registry } from '@cipherlog/registry'
+import {
+  allowsKey,
+  decodeKeyEvent,
+  readersOf,
+  type ClientEntry,
+  type KeysetEntry,
+  type Registry,
+} from '@cipherlog/registry'
 import { accessOf, nameOfClient } from '@cipherlog/registry/access'
 import { describeKeyset, isKit, namespacesOf } from '../kit/coverage.ts'
 import { earlierRotationWarnings } from '../kit/only-copies.ts'
@@ -68,12 +75,20 @@ export function lackingEpochs(registry: Registry, id: Uint8Array, keyset: Keyset
   const all = [...keyset.versions.values()]
   const invited = all.findLast(({ joined, members }) => joined?.members.some((index) => isIt(members[index])))
   const former = replaces && registry.client(replaces)
-  const withheld = former && heldKeyset(keyset, former, eventNumber) && withheldEpochs(registry, former, keyset)
+  const inherits = former && heldKeyset(keyset, former, eventNumber) && wasAddedToRead(registry, eventNumber, keyset)
+  const withheld = inherits && withheldEpochs(registry, former, keyset)
   return all
     .filter(({ keyEpoch, activatedBy }) => activatedBy !== undefined && keyEpoch > (invited?.keyEpoch ?? 0))
     .filter(({ version, members }) => !readersOf(keyset.suite, version).some((index) => isIt(members[index])))
     .filter(({ keyEpoch, activatedBy }) => !withheld || activatedBy! > eventNumber || withheld.includes(keyEpoch))
     .map(({ keyEpoch }) => keyEpoch)
+}
+
+/** An invitation has only the keys that the client's first grants allow. */
+function wasAddedToRead(registry: Registry, eventNumber: number, { id }: KeysetEntry): boolean {
+  const { operation, notAfter } = decodeKeyEvent(registry.signedEvent(eventNumber)).event
+  const grants = operation.type === 'addClient' ? operation.grants : []
+  return namespacesOf(registry, id).some((name) => allowsKey(registry, grants, name, notAfter))
 }
 
 /** The versions that the successor of a client must not get. */
