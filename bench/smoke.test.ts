@@ -100,7 +100,7 @@ describe.concurrent('a quick run', { timeout: 600_000 }, () => {
     ['new-values', 1],
     ['rules', 1, '--release', newestRelease.name],
     ['watch-delay', 1, '--release', newestRelease.name],
-    ['indexes', 4, '--release', newestRelease.name],
+    ['indexes', 3, '--release', newestRelease.name],
     ['deployments', 2],
     ['tenants', 3, '--release', newestRelease.name],
     ['exports', 1],

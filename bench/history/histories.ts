@@ -6,7 +6,7 @@
  * At the end the SDK replaces these values, which no reader could open.
  */
 import { existsSync } from 'node:fs'
-import { appendFile, mkdir, rename, rm } from 'node:fs/promises'
+import { appendFile, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connectAs, createCluster, listNodes, registerOwnClient, startNodeProcess } from '@cipherlog/cluster'
@@ -65,6 +65,11 @@ async function write(directory: string, leaves: number, context: BenchContext): 
     logN: 14,
     rulesVersion: 5,
   })
+  // The library of 0.6.0 looks for the keys of a node under their former name.
+  for (const { keysFile, configFile } of await listNodes(directory)) {
+    await rename(keysFile, keysFile.replace(/\.pem$/, ''))
+    await writeFile(configFile, (await readFile(configFile, 'utf8')).replace('node.keys.pem', 'node.keys'))
+  }
   const nodes = await listNodes(directory)
   for (const { configFile } of nodes) await appendFile(configFile, '\n[storage]\nscrub_bytes_per_second = 0\n')
   // The second node waits so long for a leader that the first one always leads.

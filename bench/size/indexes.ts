@@ -19,7 +19,7 @@ const sections = {
 
 export const indexes: Bench = {
   name: 'indexes',
-  about: 'lookups at two sizes, inserts with two indexes beside puts, and puts with and without key commitments',
+  about: 'lookups at two sizes, and inserts with two indexes beside puts',
   takes: ['callers', 'only', 'release'],
   rows: Object.keys(sections),
   async run(context) {
