@@ -30,6 +30,12 @@ export const differences: readonly Difference[] = [
     },
   },
   {
+    step: 'Pass both again, or get `ERR_REJECTED_OMITTED`',
+    question: /^examples\/seats\.ts: its end$/,
+    when: (old, { value }) =>
+      keeps({ exitCode: 0 }, old) && keeps({ exitCode: 1, errors: ['ERR_REJECTED_OMITTED'] }, value),
+  },
+  {
     step: 'If a job may read only a part, add `--skip-unreadable`',
     question: /cipherlog list fees --prefix e$/,
     when: (_, { value }) => keeps({ exitCode: 1, errors: ['ERR_LIST_INCOMPLETE'] }, value),

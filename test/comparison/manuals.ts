@@ -34,6 +34,9 @@ export const linesLeftOut =
 /** These list names in the order of their blinded forms, which differs between clusters. Their lines are sorted. */
 const unordered = ['examples/billing.ts', 'examples/customers.ts']
 
+/** An upgrade step applies to these, so their failure is an answer. */
+const needUpgrade = ['examples/seats.ts']
+
 const shortForm = 'docs/coding/{readers,schema,values,watch}.md'
 
 /** Extracts the manual below `parent`, and returns its programs. */
@@ -56,7 +59,12 @@ export async function readManual(parent: string): Promise<Program[]> {
     add(path, async (terminal) => {
       await cp(join(cwd, 'examples'), join(terminal.folder, 'examples'), { recursive: true })
       // The default reporter prints the duration of a test.
-      const lines = parseOutput(await terminal.outputOf(`node --test-reporter=dot ${path}`))
+      const line = `node --test-reporter=dot ${path}`
+      if (needUpgrade.includes(path)) {
+        const { exitCode, stderr } = await terminal.run(line)
+        return [{ question: 'its end', value: { exitCode, errors: stderr.match(/ERR_\w+/g) ?? [] } }]
+      }
+      const lines = parseOutput(await terminal.outputOf(line))
       const value = unordered.includes(path) ? lines.map((line) => String(line).replace(/,$/, '')).toSorted() : lines
       return [{ question: 'its output', value }]
     })
