@@ -6,7 +6,7 @@ import { describeUnless, needs } from '@cipherlog/testkit/skipping'
 import type { Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { hasBrowser } from '../support/browser.ts'
-import { savedRows, startViewer, untilCount, untilVerdict } from '../support/viewer.ts'
+import { savedRows, startViewer, trustedOn, untilCount, untilVerdict } from '../support/viewer.ts'
 
 const scan = randomBytes(600_000)
 
@@ -95,7 +95,9 @@ describeUnless(needs('Chromium', hasBrowser))('the viewer', () => {
     // A person's file must not pass for the events of the tenant.
     await untilVerdict(page, 'This is not the export that you expect')
     await viewer.keep(page, 'trust-policy.cbor')
-    await page.getByRole('button', { name: 'Remove acme.disclosure' }).press('Enter')
+    await expect.poll(() => trustedOn(page)).toContain('trust-policy.cbor')
+    // The check under the new policy moves the focus, so a key could reach another button.
+    await page.getByRole('button', { name: 'Remove acme.disclosure' }).click()
     await untilCount(page, '4 records')
     expect(await cellsOn(page, '[data-head=Record]')).toEqual(['events › acme', ...Array(3).fill('patients › p1')])
     const [file] = await Promise.all([
