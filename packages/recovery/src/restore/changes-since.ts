@@ -7,6 +7,7 @@ import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { clusterFiles } from '@cipherlog/cluster/layout'
+import { UsageError } from '@cipherlog/common/exit-codes'
 import { readBytes, readText } from '@cipherlog/common/files'
 import { decode, errorCode, majorityOf, plainBytes } from '@cipherlog/core'
 import { unlessMissing } from '@cipherlog/core/files'
@@ -161,12 +162,17 @@ export async function changesInLogs(clusterDirectory: string, dataDir: string, e
  * @throws UsageError if the file is not a list; CipherlogError `ERR_FILE`.
  */
 export async function changesInSource(source: string, endOf: EndOf): Promise<Changes | undefined> {
-  if (!(await stat(source)).isDirectory()) {
-    return withTimeLimits(parseChanges(await readText(source)))
-  }
+  if (!(await stat(source)).isDirectory()) return withTimeLimits(await readList(source))
   const folder = dataIn(source)
   const root = await changesIn(join(folder, 'trail'), endOf)
   return root && joinChanges([root, ...(await changesBeside(folder, endOf))])
+}
+
+/** @throws UsageError if the file is not a list. A copy that has failed leaves an empty file, which would pass for a list of nothing. */
+export async function readList(file: string): Promise<Changes> {
+  const text = await readText(file)
+  if (text.trim() === '') throw new UsageError(`${file} is empty. Export or copy the list of erasures again.`)
+  return parseChanges(text)
 }
 
 /** An erasure is not younger than the earliest search that has passed it. */

@@ -1,5 +1,5 @@
 /** Restores a cluster from the paths that an operator names: checks that the old nodes have stopped, and opens and completes the sources. */
-import { access } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Profile } from '@cipherlog/client/profile'
 import { clusterFiles, listNodes } from '@cipherlog/cluster/layout'
@@ -19,7 +19,7 @@ import type { Display } from '../display.ts'
 import { dryRun, restoreCluster, type DryRun, type Restored, type RestoreOptions } from './restore-cluster.ts'
 import { allDecrypted, isAnyEncrypted, withSources } from './opened-sources.ts'
 import { withOlderSources } from './older-sources.ts'
-import { findUnknownLogs } from './changes-since.ts'
+import { findUnknownLogs, readList } from './changes-since.ts'
 import { restoredNodesMax } from './generation.ts'
 import { findAnswering } from './old-replicas.ts'
 import { describePermanentLoss, type PermanentLoss } from './revocations/permanent-losses.ts'
@@ -92,7 +92,7 @@ async function fromSources(
     throw new UsageError(message)
   }
   // Fails early, before the long audit.
-  for (const path of erasures) await access(path)
+  for (const path of erasures) await requireWholeList(session, path, options)
   const passphrase = await session.passphrase()
   const named = await sourcesAt(directory, paths, until)
   const backups = named.flatMap(({ folder, isNode }) => (isNode ? [] : folder))
@@ -169,12 +169,20 @@ async function fromSources(
   return { done, plan, hasSurvivors: named.some(({ isNode }) => isNode) }
 }
 
+/** A list ends with lines that say how far it reaches. Only those of 0.1.0 never had them. @throws UsageError unless the operator agrees. */
+async function requireWholeList(session: RestoreSession, path: string, { yes, dryRun }: RestoreRequest): Promise<void> {
+  // A pipe can be read only once.
+  if (!(await stat(path)).isFile() || (await readList(path)).ends.length > 0 || yes === true) return
+  const loss = `${shown(path)} lacks the lines that end a list of erasures. If it was cut off, what the lost lines erased or revoked comes back.`
+  await requireConsent(session, { loss, remedy: 'Copy the list again, or accept this with --yes.' }, dryRun === true)
+}
+
 /**
  * A backup cannot know what was erased or revoked after it. The replay may take hours, so the question comes before it.
  * @throws UsageError unless the nodes of the directory know it, or the operator agrees.
  */
 async function requireKnownErasures(
-  { output, confirm }: RestoreSession,
+  session: RestoreSession,
   directory: string,
   backups: readonly string[],
   isDryRun: boolean,
@@ -184,30 +192,32 @@ async function requireKnownErasures(
   const what = groups.length === 0 ? 'erased or revoked' : `erased in ${groups.join(', ')}`
   const loss = `No node here can say what was ${what} after the backup, so that comes back.`
   const remedy = 'Name a list, a newer backup or an old node with --erasures, or accept this with --yes.'
-  if (isDryRun) return output.warn(`${loss} ${remedy}`)
-  if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
+  await requireConsent(session, { loss, remedy }, isDryRun)
 }
 
 /** @throws UsageError unless the operator agrees. */
-async function requireAgreed({ output, confirm }: RestoreSession, losses: readonly PermanentLoss[]): Promise<void> {
-  output.progress(undefined)
+async function requireAgreed(session: RestoreSession, losses: readonly PermanentLoss[]): Promise<void> {
   const loss = losses.map(describePermanentLoss).join(' ')
   const remedy = 'Add a newer backup or the folder of an old node as a source, or accept the loss with --yes.'
-  if (!(await confirm(`${loss} Restore anyway?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
+  await requireConsent(session, { loss, remedy }, false)
 }
 
 /** The new generation begins at this machine's time, and log time never goes back. @throws UsageError unless the operator agrees. */
-async function requireRightClock(
-  { output, confirm }: RestoreSession,
-  newest: number,
-  isDryRun: boolean,
-): Promise<void> {
-  output.progress(undefined)
+async function requireRightClock(session: RestoreSession, newest: number, isDryRun: boolean): Promise<void> {
   const [now, then] = [Date.now(), newest].map((time) => new Date(time).toISOString())
   const loss = `This machine's clock shows ${now}, and the sources end at ${then}. Every value, grant and permanent term that is due by that clock ends for good.`
   const remedy = 'Correct the clock, or confirm it with --trust-clock.'
+  await requireConsent(session, { loss, remedy, question: 'Is the clock right?' }, isDryRun)
+}
+
+async function requireConsent(
+  { output, confirm }: RestoreSession,
+  { loss, remedy, question = 'Restore anyway?' }: { loss: string; remedy: string; question?: string },
+  isDryRun: boolean,
+): Promise<void> {
+  output.progress(undefined)
   if (isDryRun) return output.warn(`${loss} ${remedy}`)
-  if (!(await confirm(`${loss} Is the clock right?`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
+  if (!(await confirm(`${loss} ${question}`))) throw new UsageError(`${loss} Nothing was restored. ${remedy}`)
 }
 
 /** The cluster is needed whatever else is wrong, so this comes last. @throws CipherlogError `ERR_BACKUP_ERASURES` */

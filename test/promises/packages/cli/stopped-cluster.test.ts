@@ -28,6 +28,20 @@ test('`restore` demands consent before it replays a backup of which no node know
   expect((await cipherlog('restore', saved, '--yes')).err).toContain('ERR_BACKUP_FOLDER')
 })
 
+test('a list of erasures that is empty or cut off does not pass for a whole one', async () => {
+  const [saved, list] = [join(directory, 'saved'), join(directory, 'list')]
+  const restore = (...more: string[]) => cipherlog('restore', saved, '--erasures', list, ...more)
+  await writeFile(list, '')
+  for (const result of [await restore('--yes'), await cipherlog('erase', '--list', list, '--yes')])
+    expect(result).toMatchObject({ code: 2, err: expect.stringContaining('is empty') })
+
+  await writeFile(list, 'subject 07 log/0#3\n')
+  expect(await restore()).toMatchObject({ code: 2, err: expect.stringMatching(/cut off.*--yes/s) })
+  expect((await restore('--yes')).err).toContain('ERR_BACKUP_FOLDER')
+  await appendFile(list, 'end log/0#9 1800000000000\n')
+  expect((await restore()).err).toContain('ERR_BACKUP_FOLDER')
+})
+
 test('`restore` of a cluster on Kubernetes demands --allow-running', async () => {
   const release = join(directory, clusterFiles.release)
   await writeFile(release, '{}')

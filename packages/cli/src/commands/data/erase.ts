@@ -4,7 +4,6 @@ import type { Cipherlog, ErasureStatus, LogStatus, PartitionCount } from '@ciphe
 import type { HistoryTarget } from '@cipherlog/client/has-history'
 import { findFormerFolders } from '@cipherlog/cluster/members/former-nodes'
 import { exitCodes, UsageError } from '@cipherlog/common/exit-codes'
-import { readText } from '@cipherlog/common/files'
 import { longPosition, shortPosition } from '@cipherlog/common/positions'
 import { shown } from '@cipherlog/common/shown-path'
 import { parseDuration } from '@cipherlog/common/units'
@@ -131,10 +130,10 @@ async function eraseSubject(context: Context, subject: string, options: EraseOpt
 }
 
 async function eraseList(context: Context, list: string, { yes, timeout }: EraseOptions): Promise<void> {
-  const { parseChanges } = await import('@cipherlog/recovery/restore/erasure-list')
+  const { readList } = await import('@cipherlog/recovery/restore/changes-since')
   const { blindedWithinScope } = await import('@cipherlog/recovery/restore/erasure-scope')
   const { findLackingErasures } = await import('@cipherlog/recovery/restore/lacking-erasures')
-  const changes = parseChanges(await readText(list))
+  const changes = await readList(list)
   await withLog(context, async (log) => {
     const { lacking, skipped, doubts, positions } = await findLackingErasures(log, context.directory, changes)
     if (lacking.length === 0) {
