@@ -21,6 +21,7 @@ beforeAll(async () => {
     carts: { machine: 'kv', partitioned: true },
     visits: { machine: 'log', partitioned: true, subject: () => 'ada' },
     plain: { machine: 'kv' },
+    staff: { machine: 'kv', partitioned: true, indexes: { email: { fields: ['email'], unique: true } } },
   } as const
   await applySchema(cluster.log, { namespaces }, quiet)
 })
@@ -66,6 +67,55 @@ test('each command must state what the schema declares, and names the option', a
     await expectRefused(line, option, 'a line\n')
     await expectDone(`${line} ${option}`, 'a line\n')
   }
+})
+
+test('a list, lookup, stream or export without the declared partition fails instead of finding nothing', async () => {
+  const { log } = cluster
+  await log.kv('staff', { partition: 'acme' }).put('ada', { email: 'ada@example.org' })
+  await log.log('visits', { partition: 'acme' }).append(1, { subject: 'ada', tags: { user: 'ada' } })
+  await expectDone('append visits 2 --subject ada --tag user=ada --without-partition')
+
+  const other = await Cipherlog.open(cluster.directory, { passphrase })
+  onTestFinished(() => other.close())
+  const [staff, visits] = [other.kv('staff'), other.log('visits')]
+  const reads = [
+    () => staff.list().next(),
+    () => staff.page(),
+    () => staff.listAt(Date.now() - 1).next(),
+    () => staff.changes({ caughtUp: true }).next(),
+    () => staff.find('email', 'ada@example.org').next(),
+    () => staff.findPage('email', 'ada@example.org'),
+    () => staff.findOne('email', 'ada@example.org'),
+    () => other.transaction((tx) => tx.findOne(staff, 'email', 'ada@example.org')),
+    () => other.files('staff').list().next(),
+    () => visits.watch({ caughtUp: true }).next(),
+    () => visits.changes({ caughtUp: true }).next(),
+  ]
+  for (const read of reads)
+    await expect
+      .soft(Promise.try<unknown, []>(read), String(read))
+      .rejects.toMatchObject({ code: 'ERR_POLICY_DECLARED' })
+  expect((await staff.page({ allPartitions: true })).entries).toMatchObject([{ name: 'ada' }])
+
+  for (const line of ['list staff', 'find staff email ada@example.org', 'files list staff']) {
+    await expectRefused(line, '--without-partition')
+    expect(await expectDone(`${line} --without-partition`)).toBe('')
+  }
+  await expectRefused('log --namespace visits --tag user=bob', '--without-partition')
+  await expectDone('log --namespace visits --tag user=bob --without-partition')
+  await expectRefused('watch --namespace visits --tag user=ada', '--without-partition')
+  await expectRefused('export visits --tag user=ada', '--without-partition')
+  expect(JSON.parse(await expectDone('export visits --tag user=ada --without-partition'))['cipherlog.value']).toBe(2)
+
+  const agent = await startAgent(cluster.directory)
+  onTestFinished(async () => void (await agent.stop()))
+  const declared = { status: 400, json: { error: { code: 'ERR_POLICY_DECLARED' } } }
+  for (const path of ['/v1/kv/staff?', '/v1/indexes/staff/email?value=ada@example.org', '/v1/files/staff?']) {
+    expect(await agent.call('GET', path), path).toMatchObject(declared)
+    expect(await agent.call('GET', `${path}&withoutPartition=true`), path).toMatchObject({ json: { entries: [] } })
+  }
+  const tags = encodeURIComponent('{"user":"ada"}')
+  expect(await agent.call('GET', `/v1/watch?namespace=visits&tags=${tags}`)).toMatchObject(declared)
 })
 
 test('an import stops before it drops the subject of a value that it replaces', async () => {

@@ -24,6 +24,7 @@ const ofNewReplica: readonly ArgumentRule[] = [
 const ofScope: readonly ArgumentRule[] = [
   { refuse: ['--without-partition'], with: ['--partition'], advice: 'Give one of the two.' },
 ]
+const ofTags: readonly ArgumentRule[] = [...ofScope, { refuse: ['--without-partition'], without: ['--tag'] }]
 const ofPut: readonly ArgumentRule[] = [
   ...ofScope,
   { refuse: ['--without-subject'], with: ['--subject'], advice: 'Give one of the two.' },
@@ -116,6 +117,7 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { warn: ['--timeout', '--yes'], with: ['--export'] },
   ],
   export: [
+    ...ofTags,
     { warn: ['--allow-empty', '--skip-files'], without: ['--partition'] },
     {
       refuse: ['--tag', '--after', '--cell', '--cells', '--decimals', '--skip-files'],
@@ -127,7 +129,12 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
     { refuse: ['--namespaces', '--schema'], without: ['--subject'] },
     { refuse: ['--withhold', '--include'], without: ['--name', '--subject'] },
   ],
-  list: [{ refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' }],
+  list: [
+    { refuse: ['--without-partition'], with: ['--partition', '--all-partitions'], advice: 'Give one of the two.' },
+    { refuse: ['--skip-unreadable'], with: ['--strict'], advice: 'Give one of the two.' },
+  ],
+  find: ofScope,
+  'files list': ofScope,
   put: ofPut,
   'files put': ofPut,
   append: [
@@ -138,7 +145,8 @@ export const argumentRules: Readonly<Record<string, readonly ArgumentRule[]>> = 
   'files delete': ofScope,
   'files erase': ofScope,
   undo: [{ warn: ['--yes'], with: ['--dry-run'] }],
-  watch: [{ refuse: ['--accept-loss'], with: ['--no-proven'] }],
+  log: ofTags,
+  watch: [...ofTags, { refuse: ['--accept-loss'], with: ['--no-proven'] }],
   get: [{ warn: ['--early'], with: ['--at'] }],
   import: [
     ...ofScope,

@@ -248,6 +248,8 @@ test.each([
     'keys rotation-policy staff --end-after',
     `operators change --recovery-key ${key} --recovery-delay`,
   ].map((line) => [`${line} 6m`, 'Write 360s for minutes, or 180d for months']),
+  ['import sales ~file --amount-field cents --idempotency-key=', 'empty'],
+  ['export visits --without-partition', '--tag'],
   ['erase --whole-partition north --yes', '--namespaces'],
   ['erase --whole-partition= --namespaces staff --yes', 'empty'],
   ['erase staff eve --namespaces staff --yes', '--whole-partition'],

@@ -90,6 +90,7 @@ export class FileStore {
     const { prefix, linearizable, confirmed, onProblem, timeoutMs, signal } = options
     const ofList = { prefix, linearizable, confirmed, onProblem, timeoutMs, signal }
     let { after, limit } = options
+    Kv.requirePartition(this.#scope)
     // A malformed manifest must not count towards the limit, because a short page looks like the last one.
     do {
       let skipped = 0

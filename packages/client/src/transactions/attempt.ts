@@ -324,6 +324,7 @@ export class Attempt {
     try {
       this.#checkHandle(kv)
       checkArgument('the name of the index', index, 'string')
+      Kv.requirePartition(kv)
       const { namespace, partition } = kv
       const written = [...this.#written].flatMap((entry) =>
         entry.kv.namespace === namespace && entry.kv.partition === partition ? [entry.name] : [],

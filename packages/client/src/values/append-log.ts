@@ -180,8 +180,7 @@ export class AppendLog<T = Value> {
     checkOptions('read', options, pageOptionKinds)
     const { log, readMsMax } = this.#context
     const page = await readAppends(log, this.#scopeOf(options), options, readMsMax)
-    if (page.entries.length === 0 && options.cursor === undefined)
-      requirePartition(this.#context.writer, this.namespace, this.#statesPartition)
+    if (page.entries.length === 0 && options.cursor === undefined) this.#requirePartition()
     return page as LogPage<T>
   }
 
@@ -190,6 +189,7 @@ export class AppendLog<T = Value> {
   watch(options?: AppendWatchOptions): AsyncGenerator<WatchEntry<T>>
   watch(options: AppendWatchOptions & { readonly caughtUp?: boolean } = {}): AsyncGenerator<unknown> {
     checkOptions('watch', options, { ...followOptionKinds, caughtUp: ['boolean'] })
+    this.#requirePartition()
     return watchAppends(this.#context.log, this.#scopeOf(options), options)
   }
 
@@ -200,7 +200,9 @@ export class AppendLog<T = Value> {
   changes(options: ChangeOptions & TagOptions & { readonly caughtUp: true }): AsyncGenerator<Appended<T> | CaughtUp>
   changes(options?: ChangeOptions & TagOptions): AsyncGenerator<Appended<T>>
   changes(options: ChangeOptions & TagOptions = {}): AsyncGenerator<unknown> {
-    return changesOf(this.#context, 'log', this, options)
+    const changes = changesOf(this.#context, 'log', this, options)
+    this.#requirePartition(options)
+    return changes
   }
 
   /**
@@ -292,6 +294,10 @@ export class AppendLog<T = Value> {
   #unstatedOf({ subject, subjectId }: OrNone<SubjectOptions>): Write['unstated'] {
     const { safeguards } = this.#context.writer
     return safeguards.unstatedOf(this.namespace, this.#statesPartition, { subject, subjectId, expiresAt: null })
+  }
+
+  #requirePartition(scope?: { readonly allPartitions?: boolean | undefined }): void {
+    requirePartition(this.#context.writer, this.namespace, this.#statesPartition || scope?.allPartitions === true)
   }
 
   #scopeOf({ tags }: TagOptions): AppendScope {

@@ -220,7 +220,7 @@ export class Kv<T = Value> {
         ? this.#reader.read(this, name, { linearizable, replicas, confirmed, isEarly })
         : valueAt(this.#reader.context, this, name, at),
     )
-    if (read === undefined) requirePartition(this.#writer, this.namespace, this.#statesPartition)
+    if (read === undefined) Kv.requirePartition(this)
     if (at === undefined) this.#safeguards.noteRead(this, stored, read)
     return read as Read<T> | undefined
   }
@@ -235,6 +235,7 @@ export class Kv<T = Value> {
    */
   list(options: ListOptions = {}): AsyncGenerator<Listed<T>> {
     checkOptions('list', options, listOptionKinds)
+    Kv.requirePartition(this, options)
     const { context } = this.#reader
     const listed = new ListedNames()
     return readRunsWithDeadline<Listed>(context.replicas, options, ({ last, limit }) =>
@@ -252,6 +253,7 @@ export class Kv<T = Value> {
    */
   listAt(time: Moment, options: ListAtOptions = {}): AsyncGenerator<PastValue<T>> {
     checkOptions('listAt', options, listAtOptionKinds)
+    Kv.requirePartition(this, options)
     if (options.allPartitions === true && this.partition !== undefined)
       throw new TypeError('allPartitions lists a whole namespace; use a handle without a partition')
     const [log, until] = [this.#streams!.log, millisecondsOf('the time', time)]
@@ -276,12 +278,15 @@ export class Kv<T = Value> {
   changes(options: ChangeOptions & { readonly caughtUp: true }): AsyncGenerator<Change<T> | CaughtUp>
   changes(options?: ChangeOptions): AsyncGenerator<Change<T>>
   changes(options: ChangeOptions = {}): AsyncGenerator<unknown> {
-    return changesOf(this.#streams!, 'kv', this, options)
+    const changes = changesOf(this.#streams!, 'kv', this, options)
+    Kv.requirePartition(this, options)
+    return changes
   }
 
   /** Returns one page of {@link Kv.list}. `limit` defaults to 256. */
   async page(options: ListOptions = {}): Promise<ListPage<T>> {
     checkOptions('page', options, listOptionKinds)
+    Kv.requirePartition(this, options)
     return readWithDeadline(this.#reader.context.replicas, options, () =>
       pageOf<Listed>(options.limit, (limit) =>
         listRuns(this.#reader.context, this, options, { after: options.after, limit }, undefined, this.#noteListed),
@@ -322,6 +327,7 @@ export class Kv<T = Value> {
 
   #found(index: string, value: LookupValue, options: FindOptions, mustBeUnique = false): AsyncGenerator<Listed<T>> {
     checkArgument('the name of the index', index, 'string')
+    Kv.requirePartition(this)
     const { namespace, partition } = this
     const [writer, note] = [this.#writer, this.#noteListed]
     return readEachWithDeadline<Listed>(this.#reader.context.replicas, options, async function* ({ last, limit }) {
@@ -361,6 +367,11 @@ export class Kv<T = Value> {
     const { registry } = await kv.#writer.view.fresh()
     const unstated = kv.#safeguards.unstatedOf(namespace, kv.#statesPartition, given)
     requireStated(namespace, registry.declarationOf(namespace), unstated)
+  }
+
+  /** For reads. Throws as {@link requirePartition}. */
+  static requirePartition(kv: Kv<unknown>, scope?: { readonly allPartitions?: boolean | undefined }): void {
+    requirePartition(kv.#writer, kv.namespace, kv.#statesPartition || scope?.allPartitions === true)
   }
 
   /** @internal For merging copies: whether a name has had a value, and has none now. */
@@ -406,7 +417,7 @@ export class Kv<T = Value> {
       isEmpty = false
       yield version
     }
-    if (isEmpty) requirePartition(this.#writer, this.namespace, this.#statesPartition)
+    if (isEmpty) Kv.requirePartition(this)
   }
 
   /**

@@ -33,7 +33,10 @@ export function requireStated(
   throw new PolicyError('ERR_POLICY_DECLARED', message.join(' '), { details: { namespace, missing } })
 }
 
-/** For a read that has found nothing: without a partition, that would pass for the tenant's answer. Throws as {@link requireStated}. */
+/**
+ * For lists, lookups and streams, and for any other read that has found nothing. Without a partition, their result would pass for the
+ * tenant's. Throws as {@link requireStated}.
+ */
 export function requirePartition({ view, safeguards }: Writer, namespace: string, isStated: boolean): void {
   requireStated(namespace, view.current.registry.declarationOf(namespace), safeguards.unstatedOf(namespace, isStated))
 }

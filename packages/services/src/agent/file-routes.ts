@@ -13,7 +13,6 @@ import {
   confirmed,
   pageOf,
   paging,
-  partition,
   replacing,
   scope,
   scopeOf,
@@ -121,7 +120,7 @@ const list = route({
   path: '/v1/files/{namespace}',
   summary: 'Read a page of the names and sizes of files',
   query: z.strictObject({
-    partition,
+    ...scope,
     prefix: z.string().optional().describe('Only names that begin with this text.'),
     ...paging,
     confirmed,
@@ -131,9 +130,9 @@ const list = route({
     entries: z.array(z.strictObject({ name: z.string(), ...storedFile.shape, meta: anyValue.optional() })),
     next: z.string().optional().describe('Absent on the last page.'),
   }),
-  handle: ({ log, namespace, query: { partition, limit = 256, prefix, after, confirmed, timeoutMs } }) =>
+  handle: ({ log, namespace, query: { partition, withoutPartition, limit = 256, ...range } }) =>
     pageOf(
-      () => log.files(namespace, { partition }).list({ limit, prefix, after, confirmed, timeoutMs }),
+      () => log.files(namespace, { partition, withoutPartition }).list({ ...range, limit }),
       limit,
       ({ name, position, size, sha256, meta }) => present({ name, position, size, sha256, meta }),
     ),

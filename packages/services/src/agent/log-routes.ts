@@ -203,6 +203,7 @@ const watch = route({
     after: z.string().optional().describe('Start after the event with this id. Default: at the start of the log.'),
     since: moment('Start at'),
     partition: partition.describe('With a `log` namespace: only the records of this partition.'),
+    withoutPartition: scope.withoutPartition,
     tags: tagsQuery,
     proven: flag.describe(
       'By default, each entry and its order are proven before it is sent. With `false`, the agent trusts one replica.',
@@ -220,7 +221,7 @@ const watch = route({
   },
   handle({
     log,
-    query: { namespace, after, since, partition, tags, proven, acceptedLosses },
+    query: { namespace, after, since, partition, withoutPartition, tags, proven, acceptedLosses },
     headers: { 'last-event-id': last },
     untilLeft,
   }) {
@@ -232,11 +233,12 @@ const watch = route({
       caughtUp: true,
       signal: untilLeft(),
     } as const
-    if ((partition ?? tags) === undefined)
+    if ((partition ?? tags) === undefined && withoutPartition !== true)
       return Promise.resolve({ events: eventsOf(log.watch({ namespace, ...range })) })
-    if (namespace === undefined) throw new RequestError(400, 'The parameters partition and tags require namespace.')
+    if (namespace === undefined)
+      throw new RequestError(400, 'The parameters partition, withoutPartition and tags require namespace.')
     return Promise.resolve({
-      events: eventsOf(log.log(namespace, { partition }).watch({ ...range, tags: tagsIn(tags) })),
+      events: eventsOf(log.log(namespace, { partition, withoutPartition }).watch({ ...range, tags: tagsIn(tags) })),
     })
   },
 })

@@ -209,7 +209,7 @@ const list = route({
   path: '/v1/kv/{namespace}',
   summary: 'Read a page of names and values',
   query: z.strictObject({
-    partition,
+    ...scope,
     prefix: z.string().optional().describe('Only names that begin with this text.'),
     from: z.string().optional().describe('In an ordered namespace: the first name.'),
     to: z.string().optional().describe('In an ordered namespace: the name before which the list ends.'),
@@ -219,16 +219,8 @@ const list = route({
     ...callQuery,
   }),
   answer: page,
-  handle: ({
-    log,
-    namespace,
-    query: { partition, limit = 256, prefix, from, to, after, confirmed, early, timeoutMs },
-  }) =>
-    pageOf(
-      () => log.kv(namespace, { partition }).list({ limit, prefix, from, to, after, confirmed, early, timeoutMs }),
-      limit,
-      entryOfValue,
-    ),
+  handle: ({ log, namespace, query: { partition, withoutPartition, limit = 256, ...range } }) =>
+    pageOf(() => log.kv(namespace, { partition, withoutPartition }).list({ ...range, limit }), limit, entryOfValue),
 })
 
 const history = route({
@@ -283,19 +275,20 @@ const find = route({
         .describe(
           'For each value, separated by commas: `date` (ISO 8601), `bytes` (hex), or `json`, which leaves it as it is.',
         ),
-      partition,
+      ...scope,
       ...paging,
       confirmed,
       ...callQuery,
     })
     .refine(({ value, json }) => (value === undefined) !== (json === undefined), 'expected either value or json'),
   answer: page,
-  handle({ log, namespace, name, query: { value, json, type, partition, limit = 256, after, confirmed, timeoutMs } }) {
+  handle({ log, namespace, name, query }) {
+    const { value, json, type, limit = 256, after, confirmed, timeoutMs } = query
     const given = value ?? parseExactJson(json!, 'json, ')
     if (given === undefined) throw new RequestError(400, 'The parameter json is not JSON. Send text as value.')
     const wanted = type === undefined ? given : withTypes([given].flat(), type)
     return pageOf(
-      () => log.kv(namespace, { partition }).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
+      () => log.kv(namespace, scopeOf(query)).find(name, wanted as LookupValue, { limit, after, confirmed, timeoutMs }),
       limit,
       entryOfValue,
     )

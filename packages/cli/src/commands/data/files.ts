@@ -62,7 +62,7 @@ export function addFiles(program: CliCommand): void {
     .onClosedPipe('stop')
     .handle(get)
 
-  withPartition(ofNamespace('list'))
+  withoutPartition(withPartition(ofNamespace('list')))
     .description('print the size, position and name of each file')
     .option('--prefix <text>', 'only names that begin with this text')
     .option('--confirmed', 'a quorum of replicas must sign that the list is complete')

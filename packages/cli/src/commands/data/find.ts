@@ -7,7 +7,7 @@ import { collect, integer, oneOf } from '../../arguments/arguments.ts'
 import type { CliCommand, Context } from '../../session/context.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { formatValue, onOneLine } from '../../terminal/format-value.ts'
-import { kvOf, withPartition, type PartitionOptions } from './partition.ts'
+import { kvOf, withoutPartition, withPartition, type PartitionOptions } from './partition.ts'
 
 /** Combinations of types that are tried: all of them for four fields. */
 const combinationsMax = 81
@@ -21,7 +21,7 @@ interface FindOptions extends PartitionOptions {
 }
 
 export function addFind(program: CliCommand): void {
-  withPartition(program.command('find'))
+  withoutPartition(withPartition(program.command('find')))
     .summary('print the records that have a value in an index (kv)')
     .description(
       'print the records that have a value in an index (kv). Each record is verified, but without --confirmed a replica could omit one',

@@ -103,6 +103,8 @@ export function addImport(program: CliCommand): void {
       'a unique key for this import; repeating it with the same file within eight days changes nothing',
     )
     .handle(async (context, namespace: string, source: string, options: ImportOptions) => {
+      if (options.idempotencyKey === '')
+        throw new UsageError('--idempotency-key is empty. Give a key, or leave it out.')
       const declaration = options.schema === undefined ? undefined : await declarationIn(options.schema, namespace)
       if (declaration !== undefined) {
         const other = command.options.find(

@@ -58,7 +58,7 @@ const namesClosed = 'Some cells are listed by their stored keys, because they ha
 const count = integer(1, Number.MAX_SAFE_INTEGER)
 
 export function addLists(program: CliCommand): void {
-  withPartition(program.command('list'))
+  withoutPartition(withPartition(program.command('list')))
     .summary('list names with their values or sums')
     .description(
       'list the names of a namespace with their values (kv) or sums (counter, vector). Each entry is verified, but without --confirmed a replica could omit one',
@@ -108,6 +108,7 @@ export function addLists(program: CliCommand): void {
           options[name] === undefined ? [] : [` --${name} ${shellWord(options[name])}`],
         )
         if (options.allPartitions) others.push(' --all-partitions')
+        if (options.withoutPartition) others.push(' --without-partition')
         if (options.confirmed) others.push(' --confirmed')
         if (options.early) others.push(' --early')
         if (options.skipUnreadable) others.push(' --skip-unreadable')
@@ -168,7 +169,8 @@ async function* entriesOf(
       (name) => options[name] !== undefined,
     )
     if (wrong !== undefined) throw new UsageError(`--${wrong} is for a kv, and ${namespace} is a ${machine}.`)
-    if (allPartitions) throw new UsageError(`--all-partitions is for a kv, and ${namespace} is a ${machine}.`)
+    if (allPartitions || options.withoutPartition)
+      throw new UsageError(`Only a kv has partitions, and ${namespace} is a ${machine}.`)
     yield* sumsOf(log, namespace, machine, { prefix, limit, after, namesOnly, onProblem, onNameClosed })
     return
   }
@@ -188,7 +190,7 @@ async function* entriesOf(
     onProblem,
   }
   const entries =
-    allPartitions || partition !== undefined
+    allPartitions || options.withoutPartition || partition !== undefined
       ? kv.list({ ...range, allPartitions })
       : outsidePartitions(kv, range, onPartitions)
   for await (const entry of entries) {

@@ -11,7 +11,7 @@ import { formatValue, onOneLine } from '../../terminal/format-value.ts'
 import type { Output } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { attributionLabels } from './attribution.ts'
-import { readerOf, withPartitionAndTags, type TagOptions } from './partition.ts'
+import { readerOf, withoutPartition, withPartitionAndTags, type TagOptions } from './partition.ts'
 
 interface RangeOptions {
   readonly from?: number
@@ -100,7 +100,7 @@ export function addWatch(program: CliCommand): void {
 
 function withRange(command: CliCommand): CliCommand {
   return withPartitionAndTags(
-    command,
+    withoutPartition(command),
     'with --namespace of a log: only records with this tag, of --partition or else of no partition',
   )
     .option(

@@ -28,7 +28,7 @@ import { formatOfFile, sourceFormats, type SourceFormat } from '../../import/sou
 import { warnOnce } from '../../terminal/output.ts'
 import { withReadOnlyLog } from '../../session/session.ts'
 import { exportWithProof, requireKnownPartition, type ProofOptions } from './export-with-proof.ts'
-import { kvOf, readerOf, withPartitionAndTags, type TagOptions } from '../data/partition.ts'
+import { kvOf, readerOf, withoutPartition, withPartitionAndTags, type TagOptions } from '../data/partition.ts'
 import { rangeOf, withLongPositions } from '../data/watch.ts'
 
 interface ExportOptions extends ProofOptions {
@@ -63,7 +63,7 @@ const sumsTogether = 32
 
 export function addExport(program: CliCommand): void {
   withPartitionAndTags(
-    program.command('export'),
+    withoutPartition(program.command('export')),
     'log: only records with this tag, of --partition or else of no partition',
   )
     .summary('write a namespace as CSV or JSON, or records with their proofs')
