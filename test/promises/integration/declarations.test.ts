@@ -88,6 +88,7 @@ test('a list, lookup, stream or export without the declared partition fails inst
     () => staff.findOne('email', 'ada@example.org'),
     () => other.transaction((tx) => tx.findOne(staff, 'email', 'ada@example.org')),
     () => other.files('staff').list().next(),
+    () => visits.read(),
     () => visits.watch({ caughtUp: true }).next(),
     () => visits.changes({ caughtUp: true }).next(),
   ]
@@ -101,8 +102,8 @@ test('a list, lookup, stream or export without the declared partition fails inst
     await expectRefused(line, '--without-partition')
     expect(await expectDone(`${line} --without-partition`)).toBe('')
   }
-  await expectRefused('log --namespace visits --tag user=bob', '--without-partition')
-  await expectDone('log --namespace visits --tag user=bob --without-partition')
+  await expectRefused('log --namespace visits --tag user=ada', '--without-partition')
+  await expectDone('log --namespace visits --tag user=ada --without-partition')
   await expectRefused('watch --namespace visits --tag user=ada', '--without-partition')
   await expectRefused('export visits --tag user=ada', '--without-partition')
   expect(JSON.parse(await expectDone('export visits --tag user=ada --without-partition'))['cipherlog.value']).toBe(2)

@@ -230,7 +230,7 @@ test.each([
     await withLog((log) => eraseSubject(log, 'ada'))
     await cipherlog('erase --export @list')
     await listOthers(others)
-    expect(await restore('@first --erasures @others')).toMatchObject({ addsTail: others > 0 })
+    expect(await restore(others > 0 ? '@first --erasures @others' : '@first')).toMatchObject({ addsTail: others > 0 })
     expect(await withLog(valuesOf('ada'))).toEqual([undefined])
 
     await cipherlog('put people ada 2 --subject ada')

@@ -179,9 +179,8 @@ export class AppendLog<T = Value> {
   async read(options: AppendReadOptions = {}): Promise<LogPage<T>> {
     checkOptions('read', options, pageOptionKinds)
     const { log, readMsMax } = this.#context
-    const page = await readAppends(log, this.#scopeOf(options), options, readMsMax)
-    if (page.entries.length === 0 && options.cursor === undefined) this.#requirePartition()
-    return page as LogPage<T>
+    this.#requirePartition()
+    return (await readAppends(log, this.#scopeOf(options), options, readMsMax)) as LogPage<T>
   }
 
   /** Yields the handle's records in order, first the existing ones and then new ones, as `Cipherlog.watch` does. */

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ClusterLosses } from '@cipherlog/cluster/losses'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { deleteFormerNodes } from './delete-former.ts'
+import { deleteFormerNodes, readFormerChanges } from './delete-former.ts'
 
 const former = ['hosts.0', 'nodes.0', `nodes/${'ab'.repeat(16)}`, 'nodes/1/data.0']
 const others = ['nodes/1/data', 'hosts/1/data', 'backup.1']
@@ -28,6 +28,11 @@ test('only the folders of former nodes are deleted, also after an accepted loss'
   const { deleted } = await deleteFormer({ losses: [{ ...loss, isAccepted: true }] })
   expect(deleted).toEqual(former.map((folder) => join(directory, folder)))
   expect(left()).toEqual(others)
+})
+
+test('a restore can read the empty list of former nodes that had lost their disks', async () => {
+  await deleteFormer()
+  expect(await readFormerChanges(directory, 0)).toEqual([{ erasures: [], events: [], ends: [] }])
 })
 
 test.each([

@@ -9,12 +9,12 @@ import { basename, dirname, join } from 'node:path'
 import type { ClusterLosses } from '@cipherlog/cluster/losses'
 import { findFormerFolders } from '@cipherlog/cluster/members/former-nodes'
 import { UsageError } from '@cipherlog/common/exit-codes'
-import { replaceContent } from '@cipherlog/common/files'
+import { readText, replaceContent } from '@cipherlog/common/files'
 import { shown } from '@cipherlog/common/shown-path'
 import { CipherlogError } from '@cipherlog/core'
 import { exists, syncDirectory, unlessMissing } from '@cipherlog/core/files'
-import { changesInSource, dataDirectoriesIn } from './changes-since.ts'
-import { checkGroups, formatChanges, joinChanges, type Changes } from './erasure-list.ts'
+import { changesInSource, dataDirectoriesIn, withTimeLimits } from './changes-since.ts'
+import { checkGroups, formatChanges, joinChanges, parseChanges, type Changes } from './erasure-list.ts'
 import { mattersToRestore } from './revocations/lost-events.ts'
 
 export interface DeletionSession {
@@ -54,12 +54,13 @@ export async function readFormerChanges(directory: string, generation: number): 
   const names = (await readdir(directory)).filter(
     (name) => name.startsWith(listPrefix) && Number(name.slice(listPrefix.length)) >= generation,
   )
-  return Promise.all(names.map((name) => readList(join(directory, name))))
+  return Promise.all(names.map((name) => readSaved(join(directory, name))))
 }
 
-async function readList(file: string): Promise<Changes> {
+async function readSaved(file: string): Promise<Changes> {
   try {
-    return (await changesInSource(file, () => 0))!
+    // The list of nodes that had lost their disks is empty.
+    return withTimeLimits(parseChanges(await readText(file)))
   } catch (cause) {
     if (!(cause instanceof UsageError)) throw cause
     throw new CipherlogError('ERR_FILE', `${file} is damaged; correct or remove the line. ${cause.message}`, { cause })
@@ -73,7 +74,7 @@ async function saveChanges(nodes: string, file: string): Promise<string> {
     if (changes !== undefined) found.push(changes)
   }
   // An interrupted run may have deleted some of the nodes already.
-  const earlier = (await exists(file)) ? [await readList(file)] : []
+  const earlier = (await exists(file)) ? [await readSaved(file)] : []
   const all = joinChanges([checkGroups(joinChanges(found)).changes, ...earlier])
   await replaceContent(file, formatChanges({ ...all, events: all.events.filter(mattersToRestore) }))
   return file

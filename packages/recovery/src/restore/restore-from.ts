@@ -171,9 +171,10 @@ async function fromSources(
 
 /** A list ends with lines that say how far it reaches. Only those of 0.1.0 never had them. @throws UsageError unless the operator agrees. */
 async function requireWholeList(session: RestoreSession, path: string, { yes, dryRun }: RestoreRequest): Promise<void> {
-  // A pipe can be read only once.
-  if (!(await stat(path)).isFile() || (await readList(path)).ends.length > 0 || yes === true) return
-  const loss = `${shown(path)} lacks the lines that end a list of erasures. If it was cut off, what the lost lines erased or revoked comes back.`
+  const source = await stat(path)
+  // A pipe can be read only once, so its end is unknown here.
+  if (source.isDirectory() || (source.isFile() && (await readList(path)).ends.length > 0) || yes === true) return
+  const loss = `${shown(path)} is not a file that ends as an exported list of erasures does. If it was cut off, what the lost lines erased or revoked comes back.`
   await requireConsent(session, { loss, remedy: 'Copy the list again, or accept this with --yes.' }, dryRun === true)
 }
 

@@ -189,10 +189,10 @@ async function* entriesOf(
     early: options.early && ('quorum' as const),
     onProblem,
   }
-  const entries =
-    allPartitions || options.withoutPartition || partition !== undefined
-      ? kv.list({ ...range, allPartitions })
-      : outsidePartitions(kv, range, onPartitions)
+  const isStated = allPartitions || options.withoutPartition || partition !== undefined
+  if (!isStated && log.view.current.registry.declarationOf(namespace)?.partitions)
+    throw new UsageError(`${namespace} has partitions. Give --partition, --all-partitions or --without-partition.`)
+  const entries = isStated ? kv.list({ ...range, allPartitions }) : outsidePartitions(kv, range, onPartitions)
   for await (const entry of entries) {
     const inPartition = allPartitions && entry.partition !== undefined ? `[${onOneLine(entry.partition)}] ` : ''
     yield { entry, text: `${inPartition}${onOneLine(entry.name)} = ${onOneLine(formatValue(entry.value))}` }
