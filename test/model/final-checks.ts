@@ -187,7 +187,7 @@ export const finalChecks: Readonly<Record<string, (scene: Scene, choices: Choice
     const log = await cluster.open(directory)
     await checkValues(scene, log)
     await checkLookups(scene, log)
-    await checkViews(scene)
+    await checkViews(scene, log)
     await checkSums(scene, log)
     await checkStatistics(scene, log)
     await checkTickets(scene, log)
@@ -200,6 +200,7 @@ async function checkReads(scene: Scene): Promise<void> {
   const { sharedSet } = scene.model.stored
   await checkRead(scene, log, {})
   await checkCatchUp(scene, log, {})
+  await checkViews(scene, log)
   for (const namespace of ['people', 'events']) await checkChanges(scene, log, { namespace, partition: 'all' })
   for (const namespace of scene.kept.readers.keys()) await resume(scene, log, namespace)
   const targets = await checkValues(scene, log)

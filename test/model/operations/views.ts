@@ -132,10 +132,9 @@ export const views = {
 }
 
 /** Checks the views that the steps have begun. */
-export async function checkViews(scene: Scene): Promise<void> {
-  const log = await scene.handle('veteran')
+export async function checkViews(scene: Scene, log: Cipherlog): Promise<void> {
   if (running.has(log)) await checkRunning(scene, log)
-  if (existsSync(fileOf(scene))) await checkFile(scene, await scene.handle('veteran'))
+  if (existsSync(fileOf(scene))) await checkFile(scene, log)
 }
 
 /** Reads a live query beside all later steps. */
@@ -169,13 +168,15 @@ async function checkRunning(scene: Scene, log: Cipherlog): Promise<void> {
   const { view, live } = running.get(log)!
   await checkView(scene, view)
   for (const [i, { namespace, text, partition, error }] of live.entries()) {
-    // A tenant's query ends whenever only records without a partition are left.
+    // A tenant's query may end when only records without a partition are left.
     if (isTakenForEmpty(error)) live[i] = follow(view, namespace, partition)
     await eventually(async () => {
       const { rows, error } = live[i]!
       const options = { partition, allPartitions: !partition, linearizable: false }
       const fresh = await view.query(text, [], options).catch((refusal: unknown) => assert.ok(isTakenForEmpty(refusal)))
-      if (fresh === undefined) return assert.notEqual(error, undefined, `the live query ${text} is not refused`)
+      // The removal of another tenant's last record does not run the query again, and its empty result is still true.
+      if (fresh === undefined)
+        return assert.ok(error !== undefined || rows?.length === 0, `the live query ${text} has rows of no tenant`)
       if (isTakenForEmpty(error)) live[i] = follow(view, namespace, partition)
       else if (error !== undefined) return
       assert.deepEqual(rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)
