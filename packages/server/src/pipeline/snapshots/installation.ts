@@ -221,7 +221,10 @@ async function openTrail(
 ): Promise<OpenedState & Pick<OpenedStores, 'trail'>> {
   const { state, snapshots, trail } = stores
   try {
-    return { state, ledger, trail: await openEnd(trail, ledger), created: undefined }
+    // Opening would create the folder, and so get in the way of an operator who puts it back.
+    if (trail.isLost === true) throw new TrailShortError('The trail', ledger.treeSize, 'is gone')
+    const opened = await openEnd(trail, ledger.treeSize, (record) => ledger.newestBatch(record).rootHash)
+    return { state, ledger, trail: opened, created: undefined }
   } catch (error) {
     const { appliedIndex } = ledger
     if (!(error instanceof TrailShortError) && !isDamagedMarker(error)) throw error
@@ -273,7 +276,7 @@ export async function trailOfSnapshot(
       // Only a node that runs can free space.
       await trail.install(manifest, snapshots.pairs(digest), true)
     }
-    return trail.open(manifest.treeSize)
+    return openEnd(trail, manifest.treeSize, () => manifest.rootHash)
   }
   return begin().catch((error: unknown) => {
     if (error instanceof TrailShortError || isDamagedMarker(error)) return begin()
@@ -281,15 +284,20 @@ export async function trailOfSnapshot(
   })
 }
 
-/** Opens the trail, and verifies its newest tiles, on which all others rest. @throws `ERR_TRAIL_SHORT` if they are damaged. */
-async function openEnd(files: MemberStores['trail'], ledger: Ledger): Promise<TrailStore> {
-  const { treeSize } = ledger
-  // Opening would create the folder, and so get in the way of an operator who puts it back.
-  if (files.isLost === true) throw new TrailShortError('The trail', treeSize, 'is gone')
+/**
+ * Opens the trail, and verifies its newest tiles, on which all others rest.
+ * @param rootAfter - gets the last leaf, and returns the root that the tree must have.
+ * @throws `ERR_TRAIL_SHORT` if the tiles are damaged.
+ */
+async function openEnd(
+  files: MemberStores['trail'],
+  treeSize: number,
+  rootAfter: (record: Uint8Array) => Uint8Array,
+): Promise<TrailStore> {
   const trail = await files.open(treeSize)
   try {
     const root = await rootFromTiles(treeSize, (level, index, width) => trail.readTile(level, index, width))
-    if (equalBytes(root, ledger.newestBatch(await trail.readEntry(treeSize - 1)).rootHash)) return trail
+    if (equalBytes(root, rootAfter(await trail.readEntry(treeSize - 1)))) return trail
   } catch (error) {
     if (errorCode(error) !== 'ERR_UNAVAILABLE') throw error
   }
