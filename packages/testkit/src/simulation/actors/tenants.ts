@@ -41,7 +41,7 @@ export class Tenants {
     const { position } = await client.persist((log) => {
       if (name === undefined) return log.log(wearLogNamespace, { partition }).append(value!)
       const kv = log.kv(wearNamespace, { partition })
-      return value === undefined ? kv.delete(name) : kv.put(name, value)
+      return value === undefined ? kv.delete(name).catch(withoutHistory) : kv.put(name, value)
     })
     this.#writes.push({ partition, name, value, position, isErased: false })
   }
@@ -54,11 +54,7 @@ export class Tenants {
     await client.persist(async () => {
       const dial = simulatedDial(this.#world, client.process)
       await using log = await client.connect({ dial, memory: inMemory() })
-      await log.erasePartition(partition, { namespaces }).catch((cause: unknown) => {
-        // The call reads old leaves, and all reachable replicas may still be fetching them. It must succeed once the faults end.
-        if (errorCode(cause) !== 'ERR_TRAIL_NOT_HERE') throw cause
-        throw new CipherlogError('ERR_UNAVAILABLE', 'No reachable replica has the history.', { cause })
-      })
+      await log.erasePartition(partition, { namespaces }).catch(withoutHistory)
     })
     for (const write of this.#writes) {
       const namespace = write.name === undefined ? wearLogNamespace : wearNamespace
@@ -97,4 +93,13 @@ export class Tenants {
       )
     }
   }
+}
+
+/**
+ * An erasure reads old leaves, and so does the deletion of an absent name. All reachable replicas may still be fetching them. The
+ * call must succeed once the faults end.
+ */
+function withoutHistory(cause: unknown): never {
+  if (errorCode(cause) !== 'ERR_TRAIL_NOT_HERE') throw cause
+  throw new CipherlogError('ERR_UNAVAILABLE', 'No reachable replica has the history.', { cause })
 }
