@@ -43,7 +43,9 @@ export function parseOutput(output: string): unknown[] {
     return JSON.parse(line, function (this: object, key, value: unknown) {
       if (key === 'warnings') return undefined
       // The size of a checkpoint varies too, but that of a file does not.
-      const varies = varyingNumbers.test(key) || (key === 'size' && 'rootHash' in this)
+      const isTreeSize = key === 'size' && 'rootHash' in this
+      // The number of a new namespace's event counts all earlier events, such as the declarations of schemas.
+      const varies = varyingNumbers.test(key) || isTreeSize || (key === 'number' && 'created' in this)
       if (typeof value === 'number' && varies) return '<number>'
       return typeof value === 'string' ? mask(value) : value
     })

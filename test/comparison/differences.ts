@@ -17,7 +17,7 @@ export const differences: readonly Difference[] = [
     question: /^examples\/statistics\.ts: its output$/,
     when(old, { value }) {
       // The table has a title, a rule and one row, and each loses its second column.
-      const lines = value as string[]
+      const lines = Array.isArray(value) ? (value as string[]) : []
       const at = lines.findIndex((line) => /^measures +count +covariance$/.test(line))
       const before = (line: string) => line.replace(/(?<= {2})\S+ +(?=\S+$)/, '')
       return (
@@ -34,6 +34,11 @@ export const differences: readonly Difference[] = [
     question: /^examples\/seats\.ts: its end$/,
     when: (old, { value }) =>
       keeps({ exitCode: 0 }, old) && keeps({ exitCode: 1, errors: ['ERR_REJECTED_OMITTED'] }, value),
+  },
+  {
+    step: '`checkedForMissing` is true for numbered events',
+    question: /^docs\/coding\/tenants\.md: \d+\. node tenants\.ts$/,
+    when: (old, { value }) => keeps((old as string[]).with(3, 'true'), value),
   },
   {
     step: 'If a job may read only a part, add `--skip-unreadable`',
