@@ -45,7 +45,7 @@ interface Live {
   readonly namespace: string
   readonly text: string
   readonly partition: string | undefined
-  rows?: unknown
+  rows?: unknown[]
   error?: unknown
 }
 
