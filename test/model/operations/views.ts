@@ -175,8 +175,14 @@ async function checkRunning(scene: Scene, log: Cipherlog): Promise<void> {
       const options = { partition, allPartitions: !partition, linearizable: false }
       const fresh = await view.query(text, [], options).catch((refusal: unknown) => assert.ok(isTakenForEmpty(refusal)))
       // The removal of another tenant's last record does not run the query again, and its empty result is still true.
+      const hadOthers = scene.model.stored.commands.some(
+        (each) => each.namespace === namespace && each.partition !== undefined && each.partition !== partition,
+      )
       if (fresh === undefined)
-        return assert.ok(error !== undefined || rows?.length === 0, `the live query ${text} has rows of no tenant`)
+        return assert.ok(
+          error !== undefined || (hadOthers && rows?.length === 0),
+          `the live query ${text} is not refused`,
+        )
       if (isTakenForEmpty(error)) live[i] = follow(view, namespace, partition)
       else if (error !== undefined) return
       assert.deepEqual(rows, fresh, `the live query ${text} of ${partition ?? 'all'}`)

@@ -179,8 +179,10 @@ export class AppendLog<T = Value> {
   async read(options: AppendReadOptions = {}): Promise<LogPage<T>> {
     checkOptions('read', options, pageOptionKinds)
     const { log, readMsMax } = this.#context
+    const page = await readAppends(log, this.#scopeOf(options), options, readMsMax)
+    // Afterwards, because the read makes a running client learn of a new namespace and its declaration.
     this.#requirePartition()
-    return (await readAppends(log, this.#scopeOf(options), options, readMsMax)) as LogPage<T>
+    return page as LogPage<T>
   }
 
   /** Yields the handle's records in order, first the existing ones and then new ones, as `Cipherlog.watch` does. */
